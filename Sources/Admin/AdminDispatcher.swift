@@ -42,6 +42,12 @@ package struct AdminDispatcher: Sendable {
         if path.hasPrefix(AdminDispatcher.backup) {
             return await backup(String(path.dropFirst(AdminDispatcher.backup.count)), parameters, request.isPost)
         }
+        if path == "/takeover" {
+            guard let takeover = routes.takeover else {
+                return refusal(409, "this node runs in Redis mode: see vencejo takeover --help")
+            }
+            return reply(200, await takeover(request.isPost).json())
+        }
         let control = ControlCommands.all.first { "/\($0)" == path }
         let isCommand = AdminDispatcher.commands.contains(path)
         guard request.isPost == isCommand, isCommand || AdminDispatcher.reads.contains(path) else {

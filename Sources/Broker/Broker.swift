@@ -599,6 +599,7 @@ package final class Broker: PeerMessageRouter {
         switch message {
         case .request(let request): receive(request)
         case .hub(let message): hub.receive(message)
+        case .fromRedis(let message): hub.receiveFromRedis(message)
         case .keyUnit(let hub, let token, let partition, let unit, let deadline):
             context.relays[keys: partition]?.execute(unit, hub: hub, token: token, deadline: deadline)
         case .keyRead(let hub, let token, let partition, let unit):

@@ -194,6 +194,8 @@ package enum ShardMessage: Sendable {
     case request(RoomRequest)
     /// From a relay to a hub.
     case hub(HubMessage)
+    /// From Redis to a hub, until the cluster has taken over the rooms.
+    case fromRedis(HubMessage)
     // From the shim to the relay of a key partition.
     case keyUnit(hub: Int, RequestToken, PartitionID, unit: ArraySlice<UInt8>, deadline: Instant)
     case keyRead(hub: Int, RequestToken, PartitionID, unit: ArraySlice<UInt8>)

@@ -41,8 +41,14 @@ package struct RestoredCluster: Sendable {
         term = (cut.groups.map(\.term).max() ?? 0) + RecoveryPlan.termsAhead
     }
 
-    /// A cluster without a past, whose rooms come from elsewhere.
-    package init(of node: ClusterNode, partitions: Int, keyPartitions: Int, replicationFactor: Int, time: Timestamp) {
+    /// A cluster without a past, whose rooms are in Redis.
+    package init(
+        takingOverBy node: ClusterNode,
+        partitions: Int,
+        keyPartitions: Int,
+        replicationFactor: Int,
+        time: Timestamp
+    ) {
         let replicas = Array(repeating: [node.id], count: partitions + keyPartitions)
         var control = ControlState()
         let first = ControlCommand.initialize(
@@ -54,6 +60,8 @@ package struct RestoredCluster: Sendable {
         )
         _ = control.apply(first)
         _ = control.apply(.setFeatureLevel(BrokerSettings.supportedFeatureLevel))
+        let row = ClusterRecords.Change.Row(name: Takeover.name, value: Takeover().encoded)
+        _ = control.apply(.write(ClusterRecords.Change(revision: 0, rows: [row])))
         self.control = control
         self.node = node.id
         self.time = time

@@ -85,6 +85,18 @@ extension ClusterConfiguration {
     package var redisEnabled: Bool { cluster.backplane == .redis && redis.enabled }
     /// Whether rooms are shared through Redis.
     package var redisPubSubEnabled: Bool { redisEnabled && redis.pubsubEnabled }
+    /// The same file in Redis mode, for a cluster whose rooms are still in the Redis that it describes.
+    package func overRedis() throws(ConfigurationError) -> ClusterConfiguration {
+        var changed = self
+        (changed.cluster.mode, changed.cluster.backplane) = (.cluster, .redis)
+        (changed.redis.enabled, changed.redis.pubsubEnabled) = (true, true)
+        var problems = ProblemList(source: path)
+        changed.redis.readParameters(&problems)
+        changed.validateRedis(&problems)
+        guard problems.problems.isEmpty else { throw ConfigurationError(problems: problems.problems) }
+        return changed
+    }
+
     /// The URL of the Redis server.
     package var redisURL: String { redis.url.text }
 }

@@ -11,6 +11,9 @@ package struct SessionID: Hashable, Sendable {
         self.slot = slot
         self.generation = generation
     }
+
+    /// Stands in requests that the node makes itself.
+    static let node = SessionID(slot: .max, generation: 0)
 }
 
 /// Identifies a client's request in its answer. `command` is chosen by the caller, for example the protocol's command

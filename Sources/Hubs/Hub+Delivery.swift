@@ -170,8 +170,7 @@ extension Hub {
             fetches[token] = nil
         }
         table[room].isLive = false
-        let state = table[room]
-        ask(.unregister(hub: settings.shard, state.partition, state.name, count: state.told), state.partition)
-        ask(.register(hub: settings.shard, state.partition, state.name, count: state.told), state.partition)
+        place(room, isWanted: false)
+        place(room, isWanted: true)
     }
 }

@@ -75,7 +75,7 @@ extension Hub {
         let owned = name.compacted()
         let partition = settings.map.partition(of: owned)
         let room = table.add(SessionTable.Room(name: owned, policy: policy(for: owned), partition: partition))
-        ask(.register(hub: settings.shard, partition, owned, count: 1), partition)
+        place(room, isWanted: true)
         return room
     }
 
@@ -87,10 +87,13 @@ extension Hub {
             table[room].policy = policy(for: name)
             if table[room].isStored { return beginAnew(room) }
         }
+        let hasPositions = table[room].isStored && !(table[room].live.isEmpty && table[room].behind.isEmpty)
+        if hasPositions, !rejoin(room, at: head) { return }
         table[room].isLive = live
         table[room].epoch = head.epoch
         table[room].former = former
         table[room].next = head.next
+        if hasPositions { resume(name, head.epoch, head.next) }
         let waiting = table[room].waiting
         table[room].waiting = []
         for waiter in waiting { begin(waiter.token, room, waiter.options) }
@@ -283,8 +286,7 @@ extension Hub {
         guard let row = table.row(slot, room) else { return }
         forgetWaiting(slot, room)
         guard table.unsubscribe(slot, row) else { return noteUntold(room) }
-        let state = table[room]
-        ask(.unregister(hub: settings.shard, state.partition, state.name, count: state.told), state.partition)
+        place(room, isWanted: false)
     }
 
     /// Removes the session's subscription to the room from the lists of those that wait to begin.

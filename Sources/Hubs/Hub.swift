@@ -40,6 +40,10 @@ package final class Hub {
     var patterns = PatternSubscriptions()
     var channelQueries: [UInt64: ChannelGathering] = [:]
 
+    /// Nil unless the rooms are still in Redis, or may be.
+    var detour: Detour?
+    var detourWork = DetourWork()
+
     var classChanges: [ClassChange] = []
     /// When to look at them next.
     var nextClassChange = Instant.zero
@@ -82,6 +86,7 @@ package final class Hub {
         if !renewals.isEmpty, renewalsEnd <= now { renewals.removeAll() }
         for (token, pattern) in patterns.takeOverdue(at: now) { directives.append(.patternSubscribed(token, pattern)) }
         tickStoring()
+        tickDetour()
         for room in table.roomSlots {
             if !table[room].waiting.isEmpty { tickWaiting(room) }
             for slot in table[room].behind {
@@ -95,6 +100,8 @@ package final class Hub {
     package func receive(_ message: HubMessage) {
         switch message {
         case .publications(let room, let epoch, let publications): deliver(room, epoch, publications)
+        case .published(let token, let result) where token.session == .node:
+            detourWork.outcomes.append((token.command, result))
         case .published(let token, let result): directives.append(.published(token, result))
         case .received(let token, let result): directives.append(.received(token, result))
         case .keys(let token, let result): directives.append(.keys(token, result))
@@ -112,6 +119,7 @@ package final class Hub {
     }
 
     func ask(_ request: RoomRequest, _ partition: PartitionID) {
+        guard detour == nil else { return sort(request, partition) }
         requests.append((settings.map.shard(of: partition), request))
     }
 

@@ -35,7 +35,10 @@ extension NodeService {
         let gossip = configuration.gossips ? try await NodeGossip.start(node, shards) : nil
         if let gossip { parts.add(.gossip) { await gossip.stop() } }
         let redis: RedisBridge? = try await startPool(setup, on: loops[0], events)
-        if let redis { parts.add(.redis) { await redis.stop() } }
+        parts.add(.redis) {
+            await redis?.stop()
+            await node.takeover.stop()
+        }
 
         let isStandalone = configuration.mode == .standalone
         let report = NodeReport(node: node, shards: loops, redis: redis)
@@ -44,11 +47,15 @@ extension NodeService {
             events: events,
             stopRequest: stopRequest,
             report: report,
-            redisHealth: { await redis?.health() ?? AdminRoutes.redisDisabled(standalone: isStandalone) },
+            redisHealth: {
+                let used = await node.takeover.bridge() ?? redis
+                return await used?.health() ?? AdminRoutes.redisDisabled(standalone: isStandalone)
+            },
             identity: storage.identity,
             leadership: shards.leadership,
             control: NodeControl(members: members, records: node.records, inboxes: inboxes, report: report),
             backup: NodeBackup(node, relay),
+            takeover: TakeoverRun(node, report),
             gossip: gossip,
             relay: relay
         )

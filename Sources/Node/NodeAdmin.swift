@@ -42,6 +42,7 @@ struct NodeAdmin: Sendable {
         )
         if let control = backplane.control { routes.control = { await control.run($0, $1) } }
         if let backup = backplane.backup { routes.backup = { await backup.answer($0, $1) } }
+        if let takeover = backplane.takeover { routes.takeover = { await takeover.answer(begins: $0) } }
         if let gossip { routes.gossipKeys = { await gossip.keys($0) } }
         if let relay = backplane.relay { routes.pass = { await relay.pass($1, to: $0) } }
         return routes

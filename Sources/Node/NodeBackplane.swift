@@ -15,6 +15,7 @@ struct NodeBackplane: Sendable {
     var leadership: NodeDrain.Leadership?
     var control: NodeControl?
     var backup: NodeBackup?
+    var takeover: TakeoverRun?
 
     // Nil unless the node has peers.
     var gossip: NodeGossip?

@@ -133,7 +133,23 @@ final class NodeRecords: @unchecked Sendable {
         return Dictionary(uniqueKeysWithValues: rows.map { (Array($0.key.dropFirst(prefix.count)), $0.value) })
     }
 
+    /// Nil unless the cluster's rooms are still in Redis.
+    var takeover: Takeover? {
+        known.rows[Takeover.name].map { bytes in
+            guard let record = try? Takeover(decoding: bytes) else {
+                logger.endProcess("the takeover's record is damaged")
+            }
+            return record
+        }
+    }
+
     // MARK: Changes
+
+    /// Replaces the record of the takeover as it is known now. Nil removes it.
+    func change(takeover: Takeover?, by runtime: ShardRuntime, _ done: @escaping @Sendable (Outcome) -> Void) {
+        let row = ClusterRecords.Change.Row(name: Takeover.name, value: takeover?.encoded)
+        change([row], revision: known.revision, by: runtime, done)
+    }
 
     /// Changes users of Redis clients. May be called on any thread.
     func change(_ users: [RESPUserChange], revision: UInt64, done: @escaping @Sendable (RESPUserOutcome) -> Void) {

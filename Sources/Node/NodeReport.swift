@@ -201,6 +201,11 @@ package struct NodeReport: NodeReporting {
                 + node.agreement.warnings
                 + node.setup.expiryWarnings
         )
+        if await node.takeover.record() != nil {
+            report.warnings.append(
+                "the rooms are still in Redis: when all nodes have joined, run vencejo takeover finish"
+            )
+        }
         report.clusterID = node.storage.directory.record.cluster?.description
         report.health = NodeReport.health(reports.map(\.broker))
         report.load = NodeReport.load(reports.map(\.broker), configuration)

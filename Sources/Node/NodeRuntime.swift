@@ -14,6 +14,7 @@ struct NodeRuntime: Sendable {
     let members: ClusterMembers
     let events: EventLog
     let records: NodeRecords
+    let takeover: NodeTakeover
     let agreement: SettingsAgreement
     let journal: BrokerJournal
     let disk: DiskWatch
@@ -35,6 +36,7 @@ struct NodeRuntime: Sendable {
         self.members = members
         self.events = events
         records = NodeRecords(storage, inboxes, setup.logger)
+        takeover = NodeTakeover(setup, storage, records, inboxes, events)
         agreement = SettingsAgreement(setup, storage, events)
         journal = BrokerJournal(
             name: setup.own.id,
@@ -76,7 +78,9 @@ struct NodeRuntime: Sendable {
             members.adopt(MemberList(nodes: nodes, former: former, featureLevel: level))
         case .cluster(let cluster): learn(cluster)
         case .caughtUp(let shard): if storage.directory.caughtUp(shard, of: inboxes.indices.count) { endDoubt() }
-        case .records(let records): self.records.adopt(records)
+        case .records(let records):
+            self.records.adopt(records)
+            takeover.recordsChanged()
         case .agreed(let settings): agreement.adopt(settings)
         case .leave:
             logger.notice("this node does not belong to the cluster any more")

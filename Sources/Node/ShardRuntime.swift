@@ -97,6 +97,7 @@ final class ShardRuntime: @unchecked Sendable {
     /// Called once.
     func start() {
         broker.directLog = self
+        broker.hub.follow(node.takeover.firstRoute)
         gateway.start()
         resp.start()
         node.inboxes.open(shard.index) { [self] messages in
@@ -109,7 +110,10 @@ final class ShardRuntime: @unchecked Sendable {
             broker.advance(now: now, wall: WallClock.ofMachine())
             broker.tick()
             if shard.index == 0, let lead = broker.timeLead { WallClock.follow(lead: lead) }
-            if shard.index == 0 { node.records.tick(now, self) }
+            if shard.index == 0 {
+                node.records.tick(now, self)
+                node.takeover.tick(now, self)
+            }
             gateway.namesSenders = broker.featureLevel >= 2
             gateway.describesSenders = broker.featureLevel >= 3
             retryDisk(now)
@@ -198,6 +202,7 @@ final class ShardRuntime: @unchecked Sendable {
             rounds += 1
         } while rounds < 16
         swap(&box, &emptied)
+        if let work = broker.hub.takeDetourWork() { node.takeover.carry(work) }
         // There may be more work. It waits for the next turn, so that sockets are read in between.
         if rounds == 16 { shard.setNeeds(.step) }
     }

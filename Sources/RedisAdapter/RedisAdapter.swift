@@ -86,6 +86,12 @@ package final class RedisAdapter: @unchecked Sendable {
         step()
     }
 
+    /// See `Backplane.settleStreams`. Call it on the loop.
+    package func settleStreams() -> Bool {
+        shard.setNeeds(.step)
+        return core.settleStreams()
+    }
+
     // MARK: Step
 
     private func step() {

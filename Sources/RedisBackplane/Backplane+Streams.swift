@@ -377,6 +377,14 @@ extension Backplane {
         }
     }
 
+    /// Stores the positions of consumers without delay. Returns whether Redis has answered everything that concerns
+    /// stored rooms.
+    package func settleStreams() -> Bool {
+        nextCursorFlush = now
+        flushCursors()
+        return pendingAppends == 0 && cursors.isEmpty && poolRequests.isEmpty
+    }
+
     private func flushCursors() {
         guard isUp, now >= nextCursorFlush, !cursors.isEmpty else { return }
         nextCursorFlush = now + .seconds(1)

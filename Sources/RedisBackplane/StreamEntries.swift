@@ -73,7 +73,7 @@ package struct StreamHead: Equatable, Sendable {
     package let history: String?
     /// The last generated id, even if no entry has it any more.
     package let last: StreamID
-    private var cursors: [(consumer: [UInt8], id: StreamID)] = []
+    private var places: [(consumer: [UInt8], id: StreamID)] = []
 
     package static func == (a: StreamHead, b: StreamHead) -> Bool {
         a.head == b.head && a.lineage == b.lineage && a.history == b.history
@@ -101,7 +101,7 @@ package struct StreamHead: Equatable, Sendable {
             } else if name.starts(with: StreamPosition.historyGroups.utf8) {
                 history = String(decoding: name.dropFirst(StreamPosition.historyGroups.utf8.count), as: UTF8.self)
             } else if name.starts(with: RedisNames.group([])) {
-                cursors.append((Array(name.dropFirst(RedisNames.group([]).count)), id))
+                places.append((Array(name.dropFirst(RedisNames.group([]).count)), id))
             }
         }
         guard let current else { return nil }
@@ -118,15 +118,19 @@ package struct StreamHead: Equatable, Sendable {
         self.last = last
     }
 
-    /// The names of all consumers.
-    package var consumers: [[UInt8]] { cursors.map(\.consumer) }
+    package typealias Cursor = (consumer: [UInt8], offset: UInt64, isOfFormerEpoch: Bool)
 
-    /// Returns the last offset that a named consumer has acknowledged. With `isOfFormerEpoch`, messages may be missing,
+    /// The last offset that each named consumer has acknowledged. With `isOfFormerEpoch`, messages may be missing,
     /// because the cursor belongs to another numbering, or to messages that were lost.
+    package var cursors: [Cursor] { places.map(cursor) }
+
     package func cursor(of consumer: [UInt8]) -> (offset: UInt64, isOfFormerEpoch: Bool)? {
-        guard let id = cursors.first(where: { $0.consumer == consumer })?.id else { return nil }
-        guard let place = lineage.place(at: id) else { return (head.first - 1, true) }
-        return (place.offset, place.isCut)
+        places.first { $0.consumer == consumer }.map(cursor).map { ($0.offset, $0.isOfFormerEpoch) }
+    }
+
+    private func cursor(_ row: (consumer: [UInt8], id: StreamID)) -> Cursor {
+        guard let place = lineage.place(at: row.id) else { return (row.consumer, head.first - 1, true) }
+        return (row.consumer, place.offset, place.isCut)
     }
 }
 

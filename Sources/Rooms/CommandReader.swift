@@ -1,6 +1,7 @@
 import Primitives
 
-/// Reads the messages of a log entry: publishes, and runs of messages that were moved there. Skips everything else.
+/// Reads the messages of a log entry: publishes, and runs of messages that were moved or imported there. Skips
+/// everything else.
 struct CommandReader {
     enum Message {
         /// A publish, and its position among the entry's publishes.
@@ -45,6 +46,13 @@ struct CommandReader {
                 let count = try reader.readCount(limit: reader.remaining, "publish command")
                 let start = reader.position
                 let bytes = try reader.readRaw(count: count)
+                if RoomPart.isEncoded(in: bytes) {
+                    let part = try RoomPart(decoding: bytes, of: data[start..<(start + count)])
+                    if !part.publications.isEmpty {
+                        moved = [(part.room, MovedRoom.Run(bytesBefore: 0, publications: part.publications))]
+                    }
+                    continue
+                }
                 defer { publishes += 1 }
                 return .publish(
                     ordinal: publishes,

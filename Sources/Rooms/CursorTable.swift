@@ -67,6 +67,15 @@ struct CursorTable: Sendable {
         }
     }
 
+    /// Takes a cursor from another system, unless the one of the same name is further, or there are too many.
+    mutating func adopt(_ cursor: Cursor, limit: Int) {
+        if let place = place(of: cursor.consumer) {
+            if cursor.offset >= rows[place].offset || rows[place].isOfFormerEpoch { rows[place] = cursor }
+        } else if rows.count < limit {
+            append(cursor)
+        }
+    }
+
     /// Removes cursors that were not used since `time`.
     mutating func removeUnused(since time: Timestamp) {
         guard rows.contains(where: { $0.lastTime < time }) else { return }

@@ -107,7 +107,9 @@ package struct LogSweep: Sendable {
         guard let mark = room.marks.last(where: { $0.offset <= last.offset }), mark.isMoved, mark.index == index,
             mark.ordinal == ordinal
         else { return }
-        var bytesBefore = run.bytesBefore
+        // An imported run does not know how many bytes came before it.
+        let beforeMark = run.publications.prefix { $0.offset < mark.offset }.reduce(0) { $0 + $1.body.count }
+        var bytesBefore = mark.bytesBefore - UInt64(beforeMark)
         for publication in run.publications {
             keep(publication, bytesBefore, room)
             bytesBefore += UInt64(publication.body.count)

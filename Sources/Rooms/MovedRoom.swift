@@ -46,9 +46,11 @@ package struct MovedRoom: Equatable, Sendable {
             writer.writeVarint(UInt64(run.publications.count))
             var before: Timestamp = 0
             for publication in run.publications {
-                writer.writeVarint(publication.timestamp - before)
+                // Imported messages have their times from other clocks.
+                let time = max(before, publication.timestamp)
+                writer.writeVarint(time - before)
                 writer.writeBytes(publication.body)
-                before = publication.timestamp
+                before = time
             }
         }
     }

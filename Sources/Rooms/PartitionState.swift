@@ -170,6 +170,12 @@ package struct PartitionState: Sendable {
                 let count = try reader.readCount(limit: reader.remaining, "publish command")
                 let start = reader.position
                 let bytes = try reader.readRaw(count: count)
+                if RoomPart.isEncoded(in: bytes) {
+                    let part = try RoomPart(decoding: bytes, of: data[start..<(start + count)])
+                    applyPart(part, index, movedRuns, relay, sequence, seen, &effects)
+                    if !part.publications.isEmpty { movedRuns += 1 }
+                    continue
+                }
                 let command = try PublishCommand(decoding: bytes, of: data[start..<(start + count)])
                 applyPublish(index, ordinal, relay, sequence, seen, command, &effects)
                 ordinal += 1
@@ -374,7 +380,7 @@ package struct PartitionState: Sendable {
         while milestones.count > 1, milestones[1].index <= floor { milestones.removeFirst() }
     }
 
-    private mutating func noteWritten(_ count: Int, _ index: LogIndex, isMove: Bool) {
+    mutating func noteWritten(_ count: Int, _ index: LogIndex, isMove: Bool) {
         let isDue = milestones.last.map { written - $0.written >= Milestone.spacing } ?? true
         if isDue || isMove, milestones.last?.index != index {
             milestones.append(Milestone(index: index, written: written, clock: now))

@@ -84,6 +84,8 @@ struct ProducerTable: Sendable {
 
     var isEmpty: Bool { order.isEmpty && keyOrder.isEmpty }
 
+    func knows(_ key: ArraySlice<UInt8>) -> Bool { keys[key] != nil }
+
     /// Checks a publish before it is appended. Returns nil if it may be appended.
     func verdict(
         producer stamp: ProducerStamp?,

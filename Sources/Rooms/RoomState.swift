@@ -122,6 +122,44 @@ extension PartitionState {
             return publication
         }
 
+        /// Appends messages that have their offsets and times already, and lie in the log as a moved run does.
+        mutating func append(run publications: [Publication], index: LogIndex, ordinal: UInt32) {
+            let run = MovedRoom.Run(bytesBefore: bytes, publications: publications)
+            marks.append(contentsOf: runMarks(of: run, index: index, ordinal: ordinal))
+            for publication in publications {
+                bytes += UInt64(publication.body.count)
+                lastTime = max(lastTime, publication.timestamp)
+            }
+            next += UInt64(publications.count)
+        }
+
+        /// Drops all messages. The next one has this offset.
+        mutating func skip(to offset: UInt64) {
+            marks.removeAll()
+            (first, next) = (offset, offset)
+        }
+
+        private func runMarks(of run: MovedRoom.Run, index: LogIndex, ordinal: UInt32) -> [Mark] {
+            var rows: [Mark] = []
+            var before = run.bytesBefore
+            for publication in run.publications {
+                if beginsRun(publication.offset, publication.timestamp, after: rows.last, isTimed: true) {
+                    rows.append(
+                        Mark(
+                            offset: publication.offset,
+                            index: index,
+                            ordinal: ordinal,
+                            timestamp: publication.timestamp,
+                            bytesBefore: before,
+                            isMoved: true
+                        )
+                    )
+                }
+                before += UInt64(publication.body.count)
+            }
+            return rows
+        }
+
         private func beginsRun(_ offset: UInt64, _ time: Timestamp, after mark: Mark?, isTimed: Bool) -> Bool {
             guard let mark else { return true }
             if offset >= mark.offset + PartitionState.markInterval { return true }
@@ -174,23 +212,7 @@ extension PartitionState {
             else { return assertionFailure("messages of a room that it never had") }
             var rows = marks.filter { $0.index >= upTo }
             for (number, run) in moved.runs.enumerated() {
-                var last: Mark?
-                var before = run.bytesBefore
-                for publication in run.publications {
-                    if beginsRun(publication.offset, publication.timestamp, after: last, isTimed: true) {
-                        let mark = Mark(
-                            offset: publication.offset,
-                            index: index,
-                            ordinal: ordinal + UInt32(number),
-                            timestamp: publication.timestamp,
-                            bytesBefore: before,
-                            isMoved: true
-                        )
-                        rows.append(mark)
-                        last = mark
-                    }
-                    before += UInt64(publication.body.count)
-                }
+                rows += runMarks(of: run, index: index, ordinal: ordinal + UInt32(number))
             }
             if let rest = moved.rest, rest.offset < next, !rows.contains(where: { $0.offset == rest.offset }) {
                 rows.append(

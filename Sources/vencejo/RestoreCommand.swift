@@ -16,22 +16,16 @@ struct RestoreCommand: AsyncParsableCommand {
             By itself, it writes the data directory of one node, which must be empty. The node then founds a cluster \
             with everything in it, and the others join it with --join. With --rooms and --keys, it copies these into \
             the running cluster; a repeated run does no harm. With --drill, it only tries whether the backup can be \
-            restored. Instead of a backup, it takes the redis:// URL of nodes in Redis mode, which have been stopped: \
-            their rooms go on in the new cluster. See docs/recovery.md and docs/redis-mode.md. Exit codes: 0 done, 1 \
-            not done.
+            restored. See docs/recovery.md. Exit codes: 0 done, 1 not done.
             """
     )
 
     @Argument(
-        help: "The backup, - for standard input, or redis://…. Backups that continue it follow in their order."
+        help: "The backup, or - for standard input. Backups that continue it follow in their order."
     )
     var files: [String]
 
-    @Option(name: .long, help: "Which [[node]] of the file begins. Default: $VENCEJO_NODE.")
-    var node: String?
-
-    @Option(name: .long, help: "Keep the node's data in DIR/<node> instead of its data_dir.")
-    var data: String?
+    @OptionGroup var first: FirstNodeOptions
 
     @Option(name: .long, help: "Leave out what was written later, e.g. 2026-12-22T20:00:00Z.")
     var until: String?
@@ -62,7 +56,6 @@ struct RestoreCommand: AsyncParsableCommand {
 
     /// Nothing is written into a node's data directory.
     private var isBeside: Bool { drill || rooms != nil || keys != nil }
-    private var isFromRedis: Bool { files.contains { $0.hasPrefix("redis://") || $0.hasPrefix("rediss://") } }
 
     func validate() throws {
         if let until, UTCText.parse(until) == nil {
@@ -70,11 +63,11 @@ struct RestoreCommand: AsyncParsableCommand {
         }
         if drill, rooms != nil || keys != nil { throw ValidationError("--drill brings nothing back into the cluster") }
         if replace, keys == nil { throw ValidationError("--replace needs --keys") }
-        if isBeside, node != nil || data != nil {
+        if isBeside, first.node != nil || first.data != nil {
             throw ValidationError("--node and --data are for a new cluster, without --rooms, --keys and --drill")
         }
-        if isFromRedis, files.count > 1 || isBeside || until != nil {
-            throw ValidationError("rooms in Redis can only be taken over as a whole, and into a new cluster")
+        if files.contains(where: { $0.hasPrefix("redis://") || $0.hasPrefix("rediss://") }) {
+            throw ValidationError("a Redis is no backup: vencejo import copies its keys, vencejo takeover its rooms")
         }
     }
 
@@ -96,16 +89,12 @@ struct RestoreCommand: AsyncParsableCommand {
 
     private func restore(_ loaded: ClusterConfiguration) throws {
         var configuration = loaded
-        let known = configuration.nodes.map(\.id)
-        guard let name = node ?? ProcessEnvironment.all["VENCEJO_NODE"] ?? (known.count == 1 ? known[0] : nil),
-            let index = configuration.nodes.firstIndex(where: { $0.id == name })
-        else { throw ValidationError("which node? --node \(known.joined(separator: "|"))") }
-        if let data { configuration.nodes[index].dataDirectory = "\(data)/\(name)" }
+        let own = try first.node(of: loaded)
+        configuration.nodes = loaded.nodes.map { $0.id == own.id ? own : $0 }
         let began = MonotonicClock.now()
-        try DirectoryTree.make(configuration.nodes[index].dataDirectory)
-        if isFromRedis { return try takeOver(configuration, configuration.nodes[index], began) }
+        try DirectoryTree.make(own.dataDirectory)
         let key = try keyOptions.key()
-        let restore = try NodeRestore(configuration: configuration, node: name)
+        let restore = try NodeRestore(configuration: configuration, node: own.id)
         let report: NodeRestore.Report
         do {
             for file in files { _ = try BackupVerifier.read(file, key, "restore") { try restore.take($0) } }
@@ -114,32 +103,7 @@ struct RestoreCommand: AsyncParsableCommand {
             restore.abandon()
             throw error
         }
-        tell(report, configuration.nodes[index], configuration, (MonotonicClock.now() - began).seconds)
-    }
-
-    private func takeOver(
-        _ configuration: ClusterConfiguration,
-        _ node: ClusterConfiguration.Node,
-        _ began: Instant
-    ) throws {
-        guard configuration.mode != .redis else {
-            throw BackupFailure("the new nodes must not use Redis any more: set cluster.backplane = \"cluster\"")
-        }
-        let url: RedisURL
-        do throws(RedisURL.Malformed) { url = try RedisURL(files[0]) } catch {
-            throw BackupFailure("the URL \(error.reason)")
-        }
-        let redis = try RedisQuestions(RedisEndpoint(url))
-        if let error = try redis.ask("SELECT", "\(url.database)").errorText { throw BackupFailure(error) }
-        let report = try RedisRooms.found(configuration, node: node.id, time: WallClock.now()) { try redis.ask($0) }
-        let seconds = (MonotonicClock.now() - began).seconds
-        Output.line(
-            """
-            \(node.id) has \(report.rooms) rooms with \(report.messages) messages and \(report.consumers) named \
-            consumers, in \((seconds * 10).rounded() / 10) s.
-            """
-        )
-        tellNext(node, configuration, identity: report.cluster)
+        tell(report, own, configuration, (MonotonicClock.now() - began).seconds)
     }
 
     private func tell(
@@ -156,24 +120,7 @@ struct RestoreCommand: AsyncParsableCommand {
             Missing: what was acknowledged after \(time). Rooms begin new epochs, which tells clients of it.
             """
         )
-        tellNext(node, configuration, identity: report.identity)
-    }
-
-    private func tellNext(
-        _ node: ClusterConfiguration.Node,
-        _ configuration: ClusterConfiguration,
-        identity: String
-    ) {
-        Output.line("Next: vencejo serve --node \(node.id)")
-        if !configuration.cluster.id.isEmpty {
-            Output.line("      first, set cluster.id = \"\(identity)\": this is a new cluster")
-        }
-        let others = configuration.nodes.filter { $0.id != node.id }
-        guard !others.isEmpty else { return }
-        Output.line("When it is ready, the others join it with empty data directories:")
-        for other in others {
-            Output.line("      vencejo serve --node \(other.id) --join \(node.host):\(node.gossipPort)")
-        }
+        FirstNodeOptions.tellNext(node, configuration, identity: report.identity)
     }
 
     // MARK: Beside the running cluster

@@ -18,7 +18,7 @@ struct Vencejo: AsyncParsableCommand {
             RebalanceCommand.self, MoveCommand.self, LeaveCommand.self, ForgetCommand.self, WeightCommand.self,
             RevokeCommand.self, AuditCommand.self,
             KeysCommand.self, TokenCommand.self, ImportCommand.self, BackupCommand.self, RestoreCommand.self,
-            RecoverCommand.self, LogCommand.self,
+            RecoverCommand.self, TakeoverCommand.self, LogCommand.self,
             ConfigCommand.self,
         ]
     )

@@ -1,4 +1,6 @@
+import Admin
 import Foundation
+import HistoryChecker
 import RedisProcess
 import Testing
 import VencejoClient
@@ -11,11 +13,32 @@ extension RealProcesses {
     struct TakeoverTests {
         private static let own = ["VENCEJO_CLUSTER_BACKPLANE": "cluster"]
 
-        private static func restore(_ cluster: ProcessCluster) async throws -> (exit: ChildProcess.Exit, text: String) {
-            let url = "redis://127.0.0.1:\(try #require(cluster.redis).port)/0"
-            let arguments = ["restore", url, "--node", "n1", "--config", cluster.configurationPath]
+        private static func takeover(_ cluster: ProcessCluster, _ words: String...) async throws -> (
+            exit: ChildProcess.Exit, text: String
+        ) {
+            let arguments = ["takeover"] + words + ["--config", cluster.configurationPath]
             let result = try await Executable.run(arguments, environment: own, within: 60)
             return (result.exit, result.lines.joined(separator: "\n"))
+        }
+
+        /// Restarts a node as one of the cluster.
+        private static func restart(_ index: Int, _ cluster: ProcessCluster) async throws {
+            await cluster.stop(index)
+            var arguments = ["serve", "--node", cluster.nodes[index].id, "--config", cluster.configurationPath]
+            if index > 0 { arguments += ["--join", "127.0.0.1:\(cluster.nodes[0].gossip)"] }
+            try cluster.start(index, environment: own, arguments: arguments)
+            try await cluster.awaitReady([index])
+        }
+
+        /// Asks until the cluster is whole.
+        private static func finish(_ cluster: ProcessCluster) async throws -> (exit: ChildProcess.Exit, text: String) {
+            var result = try await takeover(cluster, "finish")
+            _ = try await eventually(within: 60) {
+                guard result.text.contains("is not whole") else { return true }
+                result = try await takeover(cluster, "finish")
+                return false
+            }
+            return result
         }
 
         /// Reads what the consumer has not acknowledged, up to `last`, and acknowledges up to `acknowledged`.
@@ -38,12 +61,12 @@ extension RealProcesses {
         }
 
         @Test(
-            "a cluster takes over the rooms of Redis mode, with their positions, consumers and idempotency keys",
-            .timeLimit(.minutes(2))
+            "nodes leave Redis one by one under load, with positions, consumers and idempotency keys",
+            .timeLimit(.minutes(4))
         )
         func takeover() async throws {
             var options = RunMode.redis.options
-            options.nodes = 2
+            options.clusterKeys = "threads = 2"
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
                 let client = try await cluster.client(0)
@@ -73,28 +96,35 @@ extension RealProcesses {
                 }
                 #expect(isStored)
 
-                let early = try await Self.restore(cluster)
-                #expect(early.exit == .code(1) && early.text.contains("n1, n2 still use this Redis"), "\(early)")
                 await client.close()
-                for index in 0...1 { await cluster.stop(index) }
                 // Somebody has deleted message 150.
                 let gone = "\(positions[149].epoch)-149"
                 #expect(
                     try cluster.redis?.command(["XDEL", "chat_system:stream:kept:log", gone]).contains("1") == true
                 )
-                let done = try await Self.restore(cluster)
-                #expect(done.exit == .code(0), "\(done)")
-                #expect(done.text.contains("2 rooms with 254 messages and 1 named consumers"), "\(done)")
 
-                try cluster.start(0, environment: Self.own)
-                try await cluster.awaitReady([0])
-                let join = ["serve", "--node", "n2", "--config", cluster.configurationPath, "--join"]
-                try cluster.start(
-                    1,
-                    environment: Self.own,
-                    arguments: join + ["127.0.0.1:\(cluster.nodes[0].gossip)"]
-                )
-                try await cluster.awaitReady()
+                let load = try await Load.start(cluster, ["kept:a", "kept:b"])
+                let begun = try await Self.takeover(cluster, "begin", "--node", "n1")
+                #expect(begun.exit == .code(0), "\(begun)")
+                try await Self.restart(0, cluster)
+                try await Self.restart(1, cluster)
+                let early = try await Self.takeover(cluster, "finish")
+                #expect(early.exit == .code(1) && early.text.contains("not in the cluster yet: n3"), "\(early)")
+                try await Self.restart(2, cluster)
+                #expect(try await cluster.status(2).warnings.contains { $0.contains("still in Redis") })
+
+                let disconnects = load.recorder.disconnects
+                let done = try await Self.finish(cluster)
+                #expect(done.exit == .code(0) && done.text.contains("4 rooms with 1 named consumers"), "\(done)")
+                cluster.redis?.stop()
+                let before = load.acknowledged
+                #expect(try await eventually(within: 30) { load.acknowledged > before + 100 })
+                #expect(load.recorder.disconnects == disconnects)
+                let report = try await load.finish()
+                #expect(report.violations.isEmpty && load.recorder.failures.isEmpty, "\(report)")
+                #expect(report.statistics.declaredGaps == 0)
+                print("takeover: \(done.text); \(Load.summary(report))")
+
                 let after = try await cluster.client(1)
                 let page = try await after.history("kept:log", since: positions[99], limit: 1000)
                 let numbers = (101...250).map { $0 == 150 ? "null" : "\($0)" }

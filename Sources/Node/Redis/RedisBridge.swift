@@ -1,6 +1,7 @@
 import Admin
 import ClusterConfiguration
 import EventLoops
+import Hubs
 import Locks
 import Logging
 import NIOCore
@@ -46,6 +47,42 @@ final class RedisBridge: Sendable {
             shard.loop.execute { body(self.adapter, continuation) }
         }
     }
+
+    // MARK: Takeover
+
+    /// Connects a node of a cluster whose rooms are still in Redis. Called on the shard's loop.
+    static func detour(
+        _ setup: NodeSetup,
+        on shard: Shard,
+        _ events: EventLog,
+        hub: @escaping (Int, HubMessage) -> Void
+    ) throws -> RedisBridge {
+        let (configuration, logger) = (try setup.configuration.overRedis(), setup.logger)
+        let adapter = RedisAdapter(
+            shard: shard,
+            settings: try settings(configuration, own: setup.own, seed: SecureRandom.number()),
+            hub: hub,
+            note: { note($0, events, logger) }
+        )
+        adapter.start()
+        return RedisBridge(adapter: adapter, shard: shard, configuration: configuration)
+    }
+
+    /// Called on the shard's loop.
+    func receive(_ requests: [RoomRequest]) { adapter.receive(requests) }
+    /// Whether Redis has answered everything that the hubs have asked of stored rooms. Called on the shard's loop.
+    func settle() -> Bool { adapter.settleStreams() }
+
+    /// Returns one reply for each command.
+    func ask(_ commands: [RESPCommand]) async throws -> [RESPValue] {
+        guard !commands.isEmpty else { return [] }
+        let result: Result<[RESPValue], RedisError> = await ask { adapter, continuation in
+            adapter.request(commands) { continuation.resume(returning: $0) }
+        }
+        return try result.get()
+    }
+
+    // MARK: Reports
 
     /// The answer to `/health/redis`.
     func health() async -> String {

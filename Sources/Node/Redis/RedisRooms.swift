@@ -1,193 +1,198 @@
+import Admin
 import ClusterConfiguration
+import EventLoops
 import Primitives
 import RESP
 import RedisBackplane
 import Rooms
 
-/// Founds a cluster with the rooms that nodes in Redis mode have shared.
-package final class RedisRooms {
-    /// Sends commands to the Redis server, and returns its replies.
-    package typealias Ask = ([[[UInt8]]]) throws -> [RESPValue]
+/// Copies the rooms of Redis mode into the cluster. The cluster says how far each room is, so a pass copies only what is
+/// new, whichever node has made the one before. Nothing in Redis changes.
+final class RedisRooms {
+    /// Rooms whose state is asked for together, and rooms whose messages are.
+    private static let listed = 256
+    private static let read = 16
+    /// Bytes that are on their way to the log at a time, beside the clients' messages.
+    private static let window = 1 << 20
 
-    /// Rooms that are asked for together, and messages of each.
-    private static let together = 16
-    private static let page = 100
-
-    private let ask: Ask
+    private let redis: RedisBridge
+    private let takeover: NodeTakeover
     private let names: RedisNames
-    private let target: RoomImport
-    private let time: Timestamp
-    /// How long idempotency keys are remembered.
-    private let window: UInt64
-    private var report = RoomImportReport()
+    private let report: ((inout TakeoverReport) -> Void) -> Void
+
+    // Of the current pass.
     /// The server's history of writes.
     private var history = ""
-    private var keysByRoom: [RoomName: [(key: [UInt8], offset: UInt64, time: Timestamp)]] = [:]
+    private var epochs: [RoomName: UInt64] = [:]
+    private var copied = 0
+    /// Some messages were gone before they could be copied.
+    private var hasGaps = false
 
-    /// Makes the data directory of the node, which must be empty. Nothing in Redis changes.
-    package static func found(
-        _ configuration: ClusterConfiguration,
-        node: String,
-        time: Timestamp,
-        ask: @escaping Ask
-    ) throws -> RoomImportReport {
-        let names = RedisNames(
-            prefix: configuration.redis.channelPrefix,
-            broadcastRoom: configuration.gateway.broadcastRoom
+    init(_ redis: RedisBridge, _ takeover: NodeTakeover, report: @escaping ((inout TakeoverReport) -> Void) -> Void) {
+        self.redis = redis
+        self.takeover = takeover
+        self.report = report
+        names = RedisNames(
+            prefix: redis.configuration.redis.channelPrefix,
+            broadcastRoom: redis.configuration.gateway.broadcastRoom
         )
-        let users = try users(of: names, ask)
-        guard users.isEmpty else {
-            throw RestoreRefusal(
-                "\(users.joined(separator: ", ")) still use this Redis: stop them first, or what they write in the "
-                    + "meantime will be missing"
-            )
-        }
-        let target = try RoomImport(configuration, node: node, time: time)
-        let window = configuration.limits.idempotencyWindow.milliseconds
-        let rooms = RedisRooms(ask, names, target, time, window)
-        do {
-            try rooms.copy()
-            rooms.report.cluster = try target.finish(at: time)
-        } catch {
-            target.abandon()
-            throw error
-        }
-        return rooms.report
     }
-
-    private init(
-        _ ask: @escaping Ask,
-        _ names: RedisNames,
-        _ target: RoomImport,
-        _ time: Timestamp,
-        _ window: UInt64
-    ) {
-        self.ask = ask
-        self.names = names
-        self.target = target
-        self.time = time
-        self.window = window
-    }
-
-    private static func words(_ texts: String...) -> [[UInt8]] { texts.map { Array($0.utf8) } }
 
     /// The nodes that are connected. Others may share the server under another prefix.
-    private static func users(of names: RedisNames, _ ask: Ask) throws -> [String] {
-        let list = try checked(try ask([words("CLIENT", "LIST")])[0]).text ?? ""
+    func users() async throws -> [String] {
+        // Without the right to ask, only the nodes of the file are known.
+        let list = try await redis.ask([RESPCommand("CLIENT", "LIST")])[0].text ?? ""
         var nodes: Set<String> = []
         for field in list.split(whereSeparator: { $0 == " " || $0 == "\n" }) where field.hasPrefix("name=vencejo:") {
             let parts = field.split(separator: ":")
             if parts.count == 3 { nodes.insert(String(parts[1])) }
         }
-        return try nodes.sorted().filter { try checked(try ask([words("EXISTS") + [names.node($0)]])[0]).number == 1 }
+        let sorted = nodes.sorted()
+        let replies = try await redis.ask(sorted.map { RESPCommand("MGET", RESPArgument(names.node($0))) })
+        return try zip(sorted, replies).filter { try RedisRooms.checked($1).elements?.first != .null }.map(\.0)
+    }
+
+    /// Makes one pass over all rooms. Returns how many messages were new.
+    func copy() async throws -> Int {
+        (history, epochs, copied, hasGaps) = (try await askHistory(), [:], 0, false)
+        report { ($0.rooms, $0.consumers) = (0, 0) }
+        try await forEach(names.streamPattern) { try await copy($0) }
+        if hasGaps { try await forEach(names.messagePattern) { try await copyKeys($0) } }
+        guard try await askHistory() == history else {
+            throw TakeoverRefusal("Redis has failed over while the rooms were copied: try again")
+        }
+        return copied
     }
 
     private static func checked(_ reply: RESPValue) throws -> RESPValue {
-        if let error = reply.errorText { throw RestoreRefusal("Redis says: \(error)") }
+        if let error = reply.errorText { throw TakeoverRefusal("Redis says: \(error)") }
         return reply
     }
 
-    private func copy() throws {
-        let info = try ask([RedisRooms.words("INFO", "server"), RedisRooms.words("INFO", "replication")])
-        history = ServerHistory(info: try info.map { try RedisRooms.checked($0).text ?? "" }.joined(separator: "\n")).id
-        try readKeys()
-        try forEach(names.streamPattern, together: RedisRooms.together) { try copy($0) }
+    /// Empty without the right to ask.
+    private func askHistory() async throws -> String {
+        let info = try await redis.ask([RESPCommand("INFO", "server"), RESPCommand("INFO", "replication")])
+        return ServerHistory(info: info.map { $0.text ?? "" }.joined(separator: "\n")).id
     }
 
     /// Calls `body` for all keys of the pattern, perhaps more than once.
-    private func forEach(_ pattern: [UInt8], together: Int, _ body: ([[UInt8]]) throws -> Void) throws {
+    private func forEach(_ pattern: [UInt8], _ body: ([[UInt8]]) async throws -> Void) async throws {
         var cursor = "0"
+        var keys: [[UInt8]] = []
         repeat {
-            let scan = RedisRooms.words("SCAN", cursor, "MATCH") + [pattern] + RedisRooms.words("COUNT", "1000")
-            let reply = try RedisRooms.checked(try ask([scan])[0])
+            let scan = RESPCommand("SCAN", RESPArgument(cursor), "MATCH", RESPArgument(pattern), "COUNT", "4000")
+            let reply = try RedisRooms.checked(try await redis.ask([scan])[0])
             guard let parts = reply.elements, parts.count == 2, let next = parts[0].text else {
-                throw RestoreRefusal("this server does not list its keys")
+                throw TakeoverRefusal("this Redis does not list its keys")
             }
             cursor = next
-            var keys = (parts[1].elements ?? []).compactMap(\.bytes)[...]
-            while !keys.isEmpty {
-                try body(Array(keys.prefix(together)))
-                keys = keys.dropFirst(together)
+            keys += (parts[1].elements ?? []).compactMap(\.bytes)
+            while keys.count >= (cursor == "0" ? 1 : RedisRooms.listed) {
+                try await body(Array(keys.suffix(RedisRooms.listed)))
+                keys.removeLast(min(keys.count, RedisRooms.listed))
             }
         } while cursor != "0"
     }
 
-    /// Idempotency keys outlive their messages, so they have keys of their own.
-    private func readKeys() throws {
-        try forEach(names.messagePattern, together: 500) { keys in
-            let replies = try ask(keys.flatMap { [RedisRooms.words("GET") + [$0], RedisRooms.words("PTTL") + [$0]] })
-            for (row, key) in keys.enumerated() {
-                // One that is only reserved belongs to a message that was not acknowledged.
-                guard let (room, id) = names.message(ofKey: key), let place = StreamID(replies[row * 2]),
-                    let left = replies[row * 2 + 1].number, left > 0, place.sequence < .max
-                else { continue }
-                let ends = time + Timestamp(left)
-                keysByRoom[room, default: []].append((id, place.sequence + 1, ends - min(ends, window)))
-            }
-        }
-    }
-
     // MARK: Rooms
 
-    private static func range(_ key: [UInt8], from id: String) -> [[UInt8]] {
-        words("XRANGE") + [key] + words(id, "+", "COUNT", "\(page)")
+    private func copy(_ keys: [[UInt8]]) async throws {
+        var copies = try await begin(keys)
+        for copy in copies {
+            epochs[copy.room] = copy.epoch
+            report { ($0.rooms, $0.consumers) = ($0.rooms + 1, $0.consumers + copy.consumers) }
+        }
+        while true {
+            hasGaps = hasGaps || copies.contains { $0.hasGaps }
+            copies.removeAll { $0.isComplete }
+            guard !copies.isEmpty else { return }
+            let rows = copies.indices.prefix(RedisRooms.read)
+            let pages = try await redis.ask(rows.map { copies[$0].nextPage })
+            let time = WallClock.now()
+            let parts = try rows.flatMap { copies[$0].take(try RedisRooms.checked(pages[$0]), at: time) }
+            for (part, position) in zip(parts, try await store(parts))
+            where position != Position(epoch: part.epoch, offset: part.first + UInt64(part.publications.count) - 1) {
+                throw TakeoverRefusal("another node is copying the rooms, too")
+            }
+            let count = parts.reduce(0) { $0 + $1.publications.count }
+            copied += count
+            report { $0.messages += count }
+        }
     }
 
-    private func copy(_ keys: [[UInt8]]) throws {
-        let replies = try ask(
-            keys.flatMap { key in
-                [
-                    RedisRooms.words("XINFO", "GROUPS") + [key], RedisRooms.words("XINFO", "STREAM") + [key],
-                    RedisRooms.range(key, from: "-"),
-                ]
+    /// Tells the cluster of these streams, and learns how far it has them.
+    private func begin(_ keys: [[UInt8]]) async throws -> [StreamCopy] {
+        let replies = try await redis.ask(
+            keys.flatMap {
+                [RESPCommand("XINFO", "GROUPS", RESPArgument($0)), RESPCommand("XINFO", "STREAM", RESPArgument($0))]
             }
         )
+        var waiting: [StreamCopy] = []
+        var seen: Set<RoomName> = []
         for (row, key) in keys.enumerated() {
-            let answers = replies[(row * 3)..<(row * 3 + 3)]
+            let answers = replies[(row * 2)..<(row * 2 + 2)]
             // It has expired since it was listed, or is no stream.
-            if answers.contains(where: {
-                $0.errorText.map { $0.contains("no such key") || $0.hasPrefix("WRONGTYPE") } ?? false
-            }) {
-                continue
-            }
+            let errors = answers.compactMap(\.errorText)
+            if errors.contains(where: { $0.contains("no such key") || $0.hasPrefix("WRONGTYPE") }) { continue }
             let values = try answers.map(RedisRooms.checked)
-            // Without an epoch, the stream is another program's.
-            guard let room = names.room(ofStream: key), let head = StreamHead(groups: values[0], stream: values[1])
-            else {
-                continue
-            }
-            try copy(room, key, head, first: values[2])
+            // Without an epoch, the stream is another program's. SCAN may name a key twice.
+            guard let room = names.room(ofStream: key), epochs[room] == nil, seen.insert(room).inserted,
+                let stream = StreamHead(groups: values[0], stream: values[1]),
+                RoomPart.fits(room: room, head: stream.head)
+            else { continue }
+            waiting.append(StreamCopy(room, key: key, stream, history: history))
         }
+        var copies: [StreamCopy] = []
+        while !waiting.isEmpty {
+            let asked = zip(waiting, try await store(waiting.map(\.beginning)))
+            waiting = []
+            for (copy, position) in asked {
+                var copy = copy
+                if copy.goOn(after: position) { copies.append(copy) } else { waiting.append(copy) }
+            }
+        }
+        return copies
     }
 
-    private func copy(_ room: RoomName, _ key: [UInt8], _ stream: StreamHead, first: RESPValue) throws {
-        // After a failover, nobody may have used the room yet. Redis may have lost messages that clients have seen, so
-        // the room begins a new epoch, as a node in Redis mode would begin one.
-        let isTrusted = stream.history == nil || stream.history == history || history.isEmpty
-        var head = stream.head
-        if !isTrusted { head.epoch = max(time, head.epoch + 1) }
-        let cursors = stream.consumers.compactMap { name in
-            stream.cursor(of: name).map {
-                ImportedCursor(
-                    consumer: name,
-                    offset: $0.offset,
-                    isOfFormerEpoch: $0.isOfFormerEpoch || !isTrusted
-                )
+    /// Idempotency keys outlive their messages, so they have keys of their own.
+    private func copyKeys(_ keys: [[UInt8]]) async throws {
+        let replies = try await redis.ask(
+            keys.flatMap { [RESPCommand("MGET", RESPArgument($0)), RESPCommand("PTTL", RESPArgument($0))] }
+        )
+        let began = WallClock.now() - min(WallClock.now(), redis.configuration.limits.idempotencyWindow.milliseconds)
+        var parts: [RoomPart] = []
+        for (row, key) in keys.enumerated() {
+            // One that is only reserved belongs to a message that was not acknowledged.
+            guard let (room, id) = names.message(ofKey: key), id.count <= 255, let epoch = epochs[room],
+                let place = try RedisRooms.checked(replies[row * 2]).elements?.first.flatMap({ StreamID($0) }),
+                let left = try RedisRooms.checked(replies[row * 2 + 1]).number, left > 0, place.sequence < .max
+            else { continue }
+            let key = RoomPart.Key(key: id, offset: place.sequence + 1, time: began + Timestamp(left))
+            parts.append(RoomPart(room: room, epoch: epoch, first: 1, keys: [key]))
+        }
+        _ = try await store(parts)
+    }
+
+    /// Returns the last position of each part's room.
+    private func store(_ parts: [RoomPart]) async throws -> [Position] {
+        var positions: [Position] = []
+        while positions.count < parts.count {
+            var list: [(room: RoomName, part: [UInt8])] = []
+            var bytes = 0
+            for part in parts[positions.count...] where bytes < RedisRooms.window {
+                list.append((part.room, part.encoded()))
+                bytes += list[list.count - 1].part.count
+            }
+            for result in await takeover.store(list) {
+                switch result {
+                case .success(.appended(let position)): positions.append(position)
+                case .failure(.refused(.limitReached)):
+                    throw TakeoverRefusal("there are more rooms than limits.rooms_per_partition allows: raise it")
+                case .failure(.noRoom): throw TakeoverRefusal("the disks of the cluster are full")
+                default: throw TakeoverRefusal("a partition has no owner or is too busy: see vencejo status, try again")
+                }
             }
         }
-        // SCAN may name a key twice.
-        guard try target.begin(room, head, cursors: cursors) else { return }
-        var page = first.elements ?? []
-        while !page.isEmpty {
-            let entries = page.compactMap(StreamEntry.init).filter { stream.lineage.offset(ofEntry: $0.id) != nil }
-            try target.append(entries.map(\.publication), to: room)
-            report.messages += entries.count
-            guard page.count == RedisRooms.page, let last = page.last?.elements?.first?.text else { break }
-            page = try RedisRooms.checked(try ask([RedisRooms.range(key, from: "(\(last)")])[0]).elements ?? []
-        }
-        let keys = (keysByRoom.removeValue(forKey: room) ?? []).sorted { $0.time < $1.time }
-        try target.finish(room, next: head.next, keys: keys)
-        report.rooms += 1
-        report.consumers += cursors.count
+        return positions
     }
 }

@@ -1,8 +1,7 @@
 import Admin
 import ClusterConfiguration
 import EventLoops
-import Primitives
-import RESP
+import Hubs
 
 /// Replaces the Redis adapter in a build without it (see Package.swift). It has no instances.
 enum RedisBridge: Sendable {
@@ -11,6 +10,17 @@ enum RedisBridge: Sendable {
     func metrics(_ text: inout PrometheusText, node: String) async {}
     static var metrics: [Metric<Void>] { [] }
     func stop() async {}
+    func receive(_ requests: [RoomRequest]) {}
+    func settle() -> Bool { switch self {} }
+
+    static func detour(
+        _ setup: NodeSetup,
+        on shard: Shard,
+        _ events: EventLog,
+        hub: @escaping (Int, HubMessage) -> Void
+    ) throws -> RedisBridge {
+        throw NodeError.withoutRedis
+    }
 }
 
 extension NodeService {
@@ -25,13 +35,9 @@ extension NodeService {
 }
 
 /// Rooms in a Redis cannot be read either.
-package enum RedisRooms {
-    package static func found(
-        _ configuration: ClusterConfiguration,
-        node: String,
-        time: Timestamp,
-        ask: @escaping ([[[UInt8]]]) throws -> [RESPValue]
-    ) throws -> RoomImportReport {
-        throw NodeError.withoutRedis
-    }
+struct RedisRooms {
+    init(_ redis: RedisBridge, _ takeover: NodeTakeover, report: @escaping ((inout TakeoverReport) -> Void) -> Void) {}
+
+    func users() async throws -> [String] { throw NodeError.withoutRedis }
+    func copy() async throws -> Int { throw NodeError.withoutRedis }
 }

@@ -1,0 +1,107 @@
+import DequeModule
+import Primitives
+import Rooms
+
+/// Who answers a hub while a cluster takes over the rooms of Redis mode.
+package enum RoomRoute: Equatable, Sendable {
+    /// A node that joins does not know yet where the rooms are. Requests for stored rooms wait.
+    case undecided
+    case redis
+    /// The last messages are being copied. Requests for stored rooms wait; best-effort messages go through Redis.
+    case paused
+    case cluster
+}
+
+/// Sorts a hub's requests while its rooms are not in the cluster yet: to Redis, to the relays, or into a queue.
+///
+/// Nodes do not change their route at the same instant. A best-effort room is therefore registered on both sides, and
+/// hears each message on the side that its publisher has chosen.
+struct Detour {
+    /// What to do with a request.
+    enum Step {
+        case toRelay(RoomRequest, PartitionID)
+        case toRedis(RoomRequest)
+        case answer(HubMessage)
+    }
+
+    private static let heldMax = 65_536
+
+    var route: RoomRoute
+    private var atRelays: Set<RoomName> = []
+    private var atRedis: Set<RoomName> = []
+    /// Publishes and reads, in order.
+    private var held: Deque<(request: RoomRequest, partition: PartitionID, deadline: Instant)> = []
+    private var cursors = CursorBatch()
+
+    init(route: RoomRoute) { self.route = route }
+
+    /// Registers a room where the route wants it, and nowhere else. `isWanted` is false for one without subscribers.
+    mutating func place(_ room: SessionTable.Room, isWanted: Bool, hub: Int) -> [Step] {
+        let register = RoomRequest.register(hub: hub, room.partition, room.name, count: room.told)
+        let unregister = RoomRequest.unregister(hub: hub, room.partition, room.name, count: room.told)
+        var steps: [Step] = []
+        if isWanted, route == .cluster || !room.isStored {
+            if atRelays.insert(room.name).inserted { steps.append(.toRelay(register, room.partition)) }
+        } else if atRelays.remove(room.name) != nil {
+            steps.append(.toRelay(unregister, room.partition))
+        }
+        if isWanted, route == .redis || (route == .paused && !room.isStored) {
+            if atRedis.insert(room.name).inserted { steps.append(.toRedis(register)) }
+        } else if route != .cluster, atRedis.remove(room.name) != nil {
+            steps.append(.toRedis(unregister))
+        }
+        return steps
+    }
+
+    /// Sorts any request but a registration or its end. Returns nil if it waits.
+    mutating func sort(_ request: RoomRequest, _ partition: PartitionID, until deadline: Instant) -> Step? {
+        guard route != .cluster else { return .toRelay(request, partition) }
+        switch request {
+        case .announce: return route == .undecided ? .toRelay(request, partition) : .toRedis(request)
+        case .announceCounted(_, let token, _, _, _), .publish(_, let token, _, _, _, true):
+            // Redis counts nodes as subscribers, not clients.
+            let reason = "it keeps the rooms until the takeover is finished, so publish over HTTP or WebSocket"
+            return .answer(.received(token, .failure(route == .undecided ? .noQuorum : .refusedByRedis(reason))))
+        case .publish, .fetch:
+            if route == .redis { return .toRedis(request) }
+            guard held.count < Detour.heldMax else { return Detour.refusal(of: request, .busy) }
+            held.append((request, partition, deadline))
+            return nil
+        case .acknowledge(_, let update, _):
+            if route == .redis { return .toRedis(request) }
+            cursors.note(update)
+            return nil
+        default: return .toRelay(request, partition)
+        }
+    }
+
+    /// Sorts what has waited, after a change of the route.
+    mutating func release(_ map: PartitionMap) -> [Step] {
+        guard route == .redis || route == .cluster else { return [] }
+        let acknowledgements = cursors.take().map { update in
+            let partition = map.partition(of: update.room)
+            return (request: RoomRequest.acknowledge(partition, update), partition: partition, deadline: Instant.zero)
+        }
+        let waiting = acknowledgements + held
+        held = []
+        return waiting.compactMap { sort($0.request, $0.partition, until: $0.deadline) }
+    }
+
+    /// Refuses what has waited for too long.
+    mutating func expire(at now: Instant) -> [Step] {
+        var steps: [Step] = []
+        while let first = held.first, first.deadline <= now {
+            held.removeFirst()
+            steps.append(Detour.refusal(of: first.request, .noQuorum))
+        }
+        return steps
+    }
+
+    private static func refusal(of request: RoomRequest, _ error: RequestError) -> Step {
+        switch request {
+        case .publish(_, let token, _, _, _, _): .answer(.published(token, .failure(error)))
+        case .fetch(_, let fetch): .answer(.fetched(token: fetch.token, fetch.room, .failure(error)))
+        default: preconditionFailure("only publishes and reads wait")
+        }
+    }
+}
