@@ -1,5 +1,6 @@
 import Admin
 import Broker
+import ClusterConfiguration
 import EventLoops
 import Locks
 import Logging

@@ -1,6 +1,7 @@
 import Admin
 import ClusterConfiguration
 import EventLoops
+import Hubs
 import Primitives
 import RESP
 import RedisBackplane
