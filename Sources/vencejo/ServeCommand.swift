@@ -14,7 +14,8 @@ struct ServeCommand: AsyncParsableCommand {
         discussion: """
             SIGTERM or Ctrl-C stops it: leadership is handed over, clients are told to go within [drain] budget, the \
             log is synced. A second one ends it at once. SIGHUP has it read its configuration again: the log level, \
-            [drain] and the certificates of [mesh] change at once, the rest at its next start.
+            [drain], the secret, keys, audience, issuer and roles claim of tokens, and the certificates of [tls] and \
+            [mesh] change at once, the rest at its next start.
             """
     )
 
