@@ -60,7 +60,7 @@ final class TakeoverRun: Sendable {
 
     private func finish() async throws {
         guard let redis = await takeover.bridge() else { throw TakeoverRefusal("this node has only just started") }
-        let rooms = RedisRooms(redis, takeover) { [progress] change in progress.withLock { change(&$0) } }
+        let rooms = RedisRooms(redis, takeover) { change in self.progress.withLock { change(&$0) } }
         try await checkNodes(rooms)
         var took = Interval.zero
         for _ in 0..<TakeoverRun.passesMax {

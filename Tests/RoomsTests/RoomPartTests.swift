@@ -47,6 +47,16 @@ extension Partition {
         #expect(partition.state.cursor(cursor.consumer, in: RoomName("a")) == 8)
     }
 
+    @Test("a consumer without a user belongs to the first who comes, and a later pass moves consumers only forward")
+    func consumers() throws {
+        var partition = try Partition()
+        let phone = Array("phone".utf8)
+        for offset: UInt64 in [2, 4, 3] {
+            try partition.store("a", 1..<6, cursors: [RoomPart.Cursor(consumer: phone, offset: offset)])
+        }
+        #expect(partition.state.cursor(ConsumerName.make(phone, of: Array("ann".utf8)), in: RoomName("a")) == 4)
+    }
+
     @Test("parts that are repeated, early, of an older epoch, or later than a publish change nothing")
     func strays() throws {
         var partition = try Partition()
