@@ -379,7 +379,7 @@ let package = Package(
                 "Locks", "OwnThread", "Certificates", "RedisProcess", "RESP", "VencejoClient", "WebSocket",
                 "HistoryChecker",
                 "ClusterConfiguration", "Admin", logging,
-                "Access", "Gateway", "Primitives", "Broker", "Node", "SWIM", "SystemOpenSSL",
+                "Access", "BackupFormat", "Gateway", "Primitives", "Broker", "Node", "SWIM", "SystemOpenSSL",
                 "bench", "vencejo",
                 nioCore, nioPosix,
             ],

@@ -33,8 +33,7 @@ struct BackupCommand: AsyncParsableCommand {
 
         @Option(
             name: .long,
-            help:
-                "A shell command that reads the backup from its standard input, e.g. 'aws s3 cp - s3://b/name'."
+            help: "A shell command that reads the backup from its input, e.g. 'aws s3 cp - s3://b/$BACKUP_NAME'."
         )
         var toCommand: String?
 
@@ -59,6 +58,9 @@ struct BackupCommand: AsyncParsableCommand {
         @Option(name: .long, help: "Keep the last backup of each of so many days, too.")
         var keepDaily: Int?
 
+        @Option(name: .long, help: "After each backup, write how it went to this file, in Prometheus's text format.")
+        var metricsFile: String?
+
         @OptionGroup var keyOptions: BackupKeyOptions
         @OptionGroup var configurationOptions: ConfigurationOptions
 
@@ -67,6 +69,9 @@ struct BackupCommand: AsyncParsableCommand {
         func validate() throws {
             guard (to == nil) != (toCommand == nil) else {
                 throw ValidationError("where to? --to FILE, --to DIR, --to - or --to-command 'COMMAND'")
+            }
+            if to == "-", isatty(STDOUT_FILENO) == 1 {
+                throw ValidationError("--to - would write the backup to the terminal: add | COMMAND or > FILE")
             }
             if every != nil {
                 guard let interval, interval >= .seconds(10) else {
@@ -79,7 +84,7 @@ struct BackupCommand: AsyncParsableCommand {
         }
 
         func run() async throws {
-            let directory = to.flatMap { BackupDirectory($0) }
+            let directory = to == "-" ? nil : to.flatMap { BackupDirectory($0) }
             guard directory != nil || (keep == nil && keepDaily == nil && since != "last") else {
                 throw ValidationError(
                     "--keep, --keep-daily and --since last need --to DIR, a directory that exists"
@@ -107,12 +112,13 @@ struct BackupCommand: AsyncParsableCommand {
             }
         }
 
-        /// Makes one backup, and deletes those that are no longer kept. Returns false if there is none.
+        /// Makes one backup, and deletes those that are no longer kept. Returns false if anything fails.
         private func make(
             _ directory: BackupDirectory?,
             _ configuration: ClusterConfiguration,
             _ interruption: BackupInterruption
         ) async -> Bool {
+            let metrics = metricsFile.map { BackupMetrics(path: $0, job: .backup, cluster: configuration.cluster.name) }
             do {
                 let key = try keyOptions.key()
                 let cluster = await ClusterAdmin.open(configuration)
@@ -131,13 +137,27 @@ struct BackupCommand: AsyncParsableCommand {
                         + "\(outcome.header.cut.groups.count) groups, as of \(UTCText.of(outcome.header.cut.time)), in "
                         + "\((outcome.seconds * 10).rounded() / 10) s"
                 )
-                guard let directory, keep != nil || keepDaily != nil else { return true }
+                let isNoted = metrics?.noteSuccess(Take.figures(of: outcome)) ?? true
+                guard let directory, keep != nil || keepDaily != nil else { return isNoted }
                 let retention = BackupRetention(newest: keep ?? 1, days: keepDaily ?? 0)
-                return directory.thin(retention, configuration.cluster.name, key)
+                guard directory.thin(retention, configuration.cluster.name, key) else {
+                    // The backup is good, but the disk will fill up.
+                    metrics?.noteFailure()
+                    return false
+                }
+                return isNoted
             } catch {
                 Output.error("vencejo: no backup: \(AdminClient.explain(error))")
+                metrics?.noteFailure()
                 return false
             }
+        }
+
+        private static func figures(of outcome: BackupRun.Outcome) -> [BackupMetrics.Figure] {
+            [
+                .init(name: "duration_seconds", help: "How long the last good backup took.", value: outcome.seconds),
+                .init(name: "size_bytes", help: "The data in the last good backup.", value: Double(outcome.bytes)),
+            ]
         }
 
         private func last(
@@ -153,7 +173,7 @@ struct BackupCommand: AsyncParsableCommand {
         private func target(_ header: BackupHeader, _ directory: BackupDirectory?) throws
             -> BackupTarget
         {
-            if let toCommand { return try BackupTarget(command: toCommand) }
+            if let toCommand { return try BackupTarget(command: toCommand, name: BackupDirectory.name(of: header)) }
             if let directory { return try BackupTarget(path: directory.path(of: header)) }
             guard let to, to != "-" else { return BackupTarget() }
             return try BackupTarget(path: to)
@@ -207,11 +227,13 @@ struct BackupDirectory {
     }
 
     /// Names sort by time.
-    func path(of header: BackupHeader) -> String {
+    static func name(of header: BackupHeader) -> String {
         let time = UTCText.of(header.cut.time).filter { $0 != ":" && $0 != "-" }
         let kind = header.since == nil ? "" : "-log"
-        return "\(path)/\(header.cut.cluster)-\(time)\(kind)\(BackupDirectory.suffix)"
+        return "\(header.cut.cluster)-\(time)\(kind)\(suffix)"
     }
+
+    func path(of header: BackupHeader) -> String { "\(path)/\(BackupDirectory.name(of: header))" }
 
     /// What cannot be read is not this command's, or is damaged. It is left alone.
     private func headers(of cluster: String, _ key: BackupKey?) -> [(name: String, header: BackupHeader)] {

@@ -217,7 +217,7 @@ final class BackupInterruption: Sendable {
         Task {
             for await number in Interrupts.stream() {
                 if let cleanUp = cleanUp.withLock({ $0 }) { await cleanUp() }
-                BackupTarget.removePartial()
+                BackupTarget.abandon()
                 exit(128 + number)
             }
         }

@@ -2,7 +2,6 @@ import ArgumentParser
 import BackupFormat
 import Glibc
 import Locks
-import LogStorage
 import Node
 
 /// Why a backup cannot be written or read.
@@ -20,7 +19,7 @@ struct BackupFailure: Error, CustomStringConvertible {
 final class BackupTarget {
     private enum Kind {
         case file(path: String)
-        case command(UnsafeMutablePointer<FILE>)
+        case command(BackupReceiver)
         case output
     }
 
@@ -30,8 +29,8 @@ final class BackupTarget {
     private let descriptor: Int32
     private var isOpen = true
     private var sealer: BackupSealer?
-    /// The file that is being written.
-    private static let partial = Lock<String?>(nil)
+    /// Removes the part of the backup that is being written, or stops the command that has it.
+    private static let undo = Lock<(@Sendable () -> Void)?>(nil)
 
     /// A file that must not exist.
     init(path: String) throws {
@@ -41,18 +40,19 @@ final class BackupTarget {
         descriptor = open(path + ".partial", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw BackupFailure(path, errno) }
         (kind, name) = (.file(path: path), path)
-        BackupTarget.partial.withLock { $0 = path + ".partial" }
+        BackupTarget.undo.withLock { $0 = { unlink(path + ".partial") } }
     }
 
-    static func removePartial() { if let path = partial.withLock({ $0 }) { unlink(path) } }
+    /// Leaves nothing of an unfinished backup that could be taken for one.
+    static func abandon() { undo.withLock { $0.take() }?() }
 
-    /// The standard input of a shell command.
-    init(command: String) throws {
+    /// The standard input of a shell command, which is told `name`.
+    init(command: String, name: String) throws {
         // A command that ends early is an error of the write, not the end of this process.
         signal(SIGPIPE, SIG_IGN)
-        guard let stream = popen(command, "we") else { throw BackupFailure(command, errno) }
-        descriptor = fileno(stream)
-        (kind, name) = (.command(stream), "the command")
+        let receiver = try BackupReceiver(command, name: name)
+        (kind, self.name, descriptor) = (.command(receiver), "\(name), to the command", receiver.descriptor)
+        BackupTarget.undo.withLock { $0 = { receiver.stop() } }
     }
 
     init() {
@@ -71,30 +71,36 @@ final class BackupTarget {
             while done < raw.count {
                 let count = Glibc.write(descriptor, raw.baseAddress! + done, raw.count - done)
                 if count < 0, errno == EINTR { continue }
-                guard count > 0 else { throw BackupFailure(name, errno) }
+                guard count > 0 else { throw failure(errno) }
                 done += count
             }
         }
     }
 
+    private func failure(_ code: Int32) -> BackupFailure {
+        guard case .command(let receiver) = kind, code == EPIPE else { return BackupFailure(name, code) }
+        isOpen = false
+        BackupTarget.undo.withLock { $0 = nil }
+        return receiver.refusal()
+    }
+
     /// Makes the backup durable, and gives it its name. Throws if the command has failed.
     func finish() throws {
         if let rest = try sealer?.end() { try put(rest) }
-        isOpen = false
         switch kind {
         case .output: break
-        case .command(let stream):
-            let status = pclose(stream)
-            guard status == 0 else {
-                throw BackupFailure(
-                    "the command failed with status \(status >> 8 & 0xff): there is no backup"
-                )
-            }
+        case .command(let receiver):
+            // The command has everything, so an interruption lets it go on.
+            isOpen = false
+            BackupTarget.undo.withLock { $0 = nil }
+            try receiver.finish()
         case .file(let path):
-            defer { close(descriptor) }
             guard fsync(descriptor) == 0, rename(path + ".partial", path) == 0 else {
                 throw BackupFailure(path, errno)
             }
+            isOpen = false
+            BackupTarget.undo.withLock { $0 = nil }
+            close(descriptor)
             let slash = path.lastIndex(of: "/")
             let parent = open(
                 slash.map { String(path[...$0]) } ?? ".",
@@ -109,13 +115,9 @@ final class BackupTarget {
 
     deinit {
         guard isOpen else { return }
-        switch kind {
-        case .output: break
-        case .command(let stream): pclose(stream)
-        case .file(let path):
-            close(descriptor)
-            unlink(path + ".partial")
-        }
+        if case .output = kind { return }
+        BackupTarget.abandon()
+        close(descriptor)
     }
 }
 
@@ -169,7 +171,8 @@ struct BackupKeyOptions: ParsableArguments {
         let text: [UInt8]
         if let keyFile {
             do {
-                text = try PosixDisk().part(of: keyFile, from: 0, count: 4096)
+                // Not by `PosixDisk`, which opens files for writing, too: a key is often read-only.
+                text = try BackupSource(keyFile).next()
             } catch {
                 throw BackupFailure("the key cannot be read: \(error)")
             }

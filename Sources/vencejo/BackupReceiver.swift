@@ -1,0 +1,95 @@
+import CPosixShims
+import Glibc
+
+/// The shell command of `--to-command`, which reads a backup from its standard input.
+struct BackupReceiver: Sendable {
+    /// Tells the command a name for the backup. Without `VENCEJO_`, which a `vencejo` there would take for a setting.
+    static let nameVariable = "BACKUP_NAME"
+    /// `POSIX_SPAWN_SETSID`, which Glibc does not export.
+    private static let ownSession: Int32 = 0x80
+    /// How long a command may take to end when there is no backup for it.
+    private static let patienceMilliseconds = 5000
+
+    /// The command's standard input.
+    let descriptor: Int32
+    private let pid: pid_t
+
+    /// Starts the command in a session of its own, so that all of its processes can be stopped together.
+    init(_ command: String, name: String) throws {
+        var ends: [Int32] = [-1, -1]
+        guard pipe(&ends) == 0 else { throw BackupFailure("a pipe to the command", errno) }
+        defer { close(ends[0]) }
+        var actions = posix_spawn_file_actions_t()
+        posix_spawn_file_actions_init(&actions)
+        defer { posix_spawn_file_actions_destroy(&actions) }
+        posix_spawn_file_actions_adddup2(&actions, ends[0], STDIN_FILENO)
+        vencejo_spawn_close_from(&actions, STDERR_FILENO + 1)
+
+        var attributes = posix_spawnattr_t()
+        posix_spawnattr_init(&attributes)
+        defer { posix_spawnattr_destroy(&attributes) }
+        var (none, all) = (sigset_t(), sigset_t())
+        sigemptyset(&none)
+        sigfillset(&all)
+        posix_spawnattr_setsigmask(&attributes, &none)
+        posix_spawnattr_setsigdefault(&attributes, &all)
+        let flags = POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | BackupReceiver.ownSession
+        posix_spawnattr_setflags(&attributes, Int16(flags))
+
+        var environment = ProcessEnvironment.all
+        environment[BackupReceiver.nameVariable] = name
+        let words: [String] = ["sh", "-c", command]
+        let argv: [UnsafeMutablePointer<CChar>?] = words.map { strdup($0) } + [nil]
+        let envp: [UnsafeMutablePointer<CChar>?] = environment.map { strdup("\($0.key)=\($0.value)") } + [nil]
+        defer { for pointer in argv + envp { free(pointer) } }
+        var child: pid_t = 0
+        let code = posix_spawn(&child, "/bin/sh", &actions, &attributes, argv, envp)
+        guard code == 0 else {
+            close(ends[1])
+            throw BackupFailure("/bin/sh", code)
+        }
+        (descriptor, pid) = (ends[1], child)
+    }
+
+    /// Ends the command's input, and waits for it. Throws if it fails.
+    func finish() throws {
+        close(descriptor)
+        var status: Int32 = 0
+        while waitpid(pid, &status, 0) < 0 {
+            guard errno == EINTR else { throw BackupFailure("the command", errno) }
+        }
+        guard status == 0 else { throw BackupFailure("the command ended with \(BackupReceiver.exit(status))") }
+    }
+
+    /// Says why the command has closed its input before the end of the backup. It takes the place of `finish`.
+    func refusal() -> BackupFailure {
+        let status = awaitEnd()
+        if status == nil { stop() }
+        close(descriptor)
+        let how = status.map { "ended with \(BackupReceiver.exit($0))" } ?? "closed its input"
+        return BackupFailure("the command \(how) before it had read the whole backup")
+    }
+
+    /// Stops the command while its input is still open. At the end of its input, an upload would store half a backup
+    /// as if it were whole.
+    func stop() {
+        kill(-pid, SIGTERM)
+        guard awaitEnd() == nil else { return }
+        kill(-pid, SIGKILL)
+        _ = awaitEnd()
+    }
+
+    /// Returns the status of the shell, or nil if it goes on.
+    private func awaitEnd() -> Int32? {
+        for _ in 0..<(BackupReceiver.patienceMilliseconds / 10) {
+            var status: Int32 = 0
+            if waitpid(pid, &status, WNOHANG) != 0 { return status }
+            usleep(10_000)
+        }
+        return nil
+    }
+
+    private static func exit(_ status: Int32) -> ChildProcess.Exit {
+        status & 0x7f == 0 ? .code(status >> 8 & 0xff) : .signal(status & 0x7f)
+    }
+}
