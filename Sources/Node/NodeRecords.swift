@@ -19,9 +19,9 @@ import RESPServer
 final class NodeRecords: @unchecked Sendable {
     static let file = "records"
     /// Users of Redis clients, by name.
-    private static let users = Array("redis-user/".utf8)
+    static let users = Array("redis-user/".utf8)
     /// Users whose tokens are revoked: since when, and how long that is remembered.
-    private static let revoked = Array("revoked/".utf8)
+    static let revoked = Array("revoked/".utf8)
     /// A change that has not taken effect by then is given up.
     private static let patience = Interval.seconds(5)
 

@@ -32,12 +32,13 @@ package final class NodeRestore {
         package var bytes: Int
         /// Everything that was acknowledged before this time is there.
         package var time: Timestamp
+        /// The same for users and revocations, which are always those of the newest backup.
+        package var recordsTime: Timestamp
         /// Of the newest backup.
         package var id: UInt64
         /// The identity of the new cluster.
         package var identity: String
-        /// Nil unless it was asked for.
-        package var stock: Stock?
+        package var stock: Stock
     }
 
     /// What the logs of a backup amount to.
@@ -47,8 +48,9 @@ package final class NodeRestore {
         package var keys = 0
         /// Those of the keys that expire.
         package var expiringKeys = 0
-
-        package init() {}
+        /// Users of Redis clients, and users whose tokens are revoked.
+        package var users = 0
+        package var revocations = 0
 
         package var messages: UInt64 { rooms.reduce(0) { $0 + $1.head.next - $1.head.first } }
     }
@@ -183,10 +185,8 @@ package final class NodeRestore {
 
     /// Makes the data directory, in which the node can then be started.
     ///
-    /// - Parameters:
-    ///   - until: leaves out what was written later. Nil: everything in the backups.
-    ///   - takesStock: applies all logs, to see what is in them. The node will do so again when it starts.
-    package func finish(until: Timestamp? = nil, takesStock: Bool = false) throws -> Report {
+    /// - Parameter until: leaves out what was written later. Nil: everything in the backups.
+    package func finish(until: Timestamp? = nil) throws -> Report {
         guard let last = headers.last else { throw RestoreRefusal("there is no backup") }
         for cut in last.cut.groups where parts[cut.group]?.last?.content.cut != cut {
             throw RestoreRefusal("the backup has no \(cut.group)")
@@ -223,8 +223,8 @@ package final class NodeRestore {
         if let until, !hasOlder {
             throw RestoreRefusal("nothing in this backup is from before \(UTCText.of(until))")
         }
-        let stock = takesStock ? try stock(of: store, ends) : nil
-        let identity = try begin(store, last.cut, ends)
+        var stock = try stock(of: store, ends)
+        let identity = try begin(store, last.cut, ends, counting: &stock)
         try store.close()
         try target.finish()
         return Report(
@@ -233,6 +233,7 @@ package final class NodeRestore {
             groups: last.cut.groups.count,
             bytes: bytes,
             time: min(until ?? .max, last.cut.time),
+            recordsTime: last.cut.time,
             id: last.id,
             identity: identity,
             stock: stock
@@ -244,7 +245,8 @@ package final class NodeRestore {
     private func begin(
         _ store: LogStore<PosixDisk>,
         _ cut: ClusterCut,
-        _ ends: [GroupID: LogIndex]
+        _ ends: [GroupID: LogIndex],
+        counting stock: inout Stock
     ) throws -> String {
         let node = try ClusterNode(own, NodeIdentity.load(from: store).node)
         let controlEnd = ends[.control] ?? 0
@@ -255,14 +257,20 @@ package final class NodeRestore {
             entries.append(entry)
             return true
         }
-        let cluster = try RestoredCluster(
-            cut,
-            snapshot: snapshot?.state ?? [],
-            entries: entries,
-            node: node,
-            time: WallClock.now(),
-            keepsRecords: keepsRecords
-        )
+        func restored(keepsRecords: Bool) throws -> RestoredCluster {
+            try RestoredCluster(
+                cut,
+                snapshot: snapshot?.state ?? [],
+                entries: entries,
+                node: node,
+                time: WallClock.now(),
+                keepsRecords: keepsRecords
+            )
+        }
+        let whole = try restored(keepsRecords: true)
+        stock.users = whole.control.records.rows.keys.count { $0.starts(with: NodeRecords.users) }
+        stock.revocations = whole.control.records.rows.keys.count { $0.starts(with: NodeRecords.revoked) }
+        let cluster = keepsRecords ? whole : try restored(keepsRecords: false)
         var random = Xoshiro256(seed: try SecureRandom.number())
         var items: [LogItem] = []
         for (group, end) in ends.sorted(by: { $0.key < $1.key }) {
@@ -298,6 +306,7 @@ package final class NodeRestore {
 
     // MARK: What there is
 
+    /// Applies all logs, to see what is in them. The node will do so again when it starts.
     private func stock(of store: LogStore<PosixDisk>, _ ends: [GroupID: LogIndex]) throws -> Stock {
         var stock = Stock()
         for (group, end) in ends.sorted(by: { $0.key < $1.key }) {

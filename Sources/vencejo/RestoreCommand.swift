@@ -1,6 +1,7 @@
 import ArgumentParser
 import ClusterConfiguration
 import EventLoops
+import Glibc
 import Node
 import Primitives
 import RESP
@@ -57,6 +58,12 @@ struct RestoreCommand: AsyncParsableCommand {
     )
     var work: String?
 
+    @Flag(name: .long, help: "Print the report as one JSON object.")
+    var json = false
+
+    @Option(name: .long, help: "With --drill: write how it went to this file, in Prometheus's text format.")
+    var metricsFile: String?
+
     @OptionGroup var keyOptions: BackupKeyOptions
     @OptionGroup var configurationOptions: ConfigurationOptions
 
@@ -70,6 +77,8 @@ struct RestoreCommand: AsyncParsableCommand {
         }
         if drill, rooms != nil || keys != nil { throw ValidationError("--drill brings nothing back into the cluster") }
         if replace, keys == nil { throw ValidationError("--replace needs --keys") }
+        if metricsFile != nil, !drill { throw ValidationError("--metrics-file needs --drill") }
+        if json, isFromRedis { throw ValidationError("--json reports on backups only") }
         if isBeside, node != nil || data != nil {
             throw ValidationError("--node and --data are for a new cluster, without --rooms, --keys and --drill")
         }
@@ -114,7 +123,7 @@ struct RestoreCommand: AsyncParsableCommand {
             restore.abandon()
             throw error
         }
-        tell(report, configuration.nodes[index], configuration, (MonotonicClock.now() - began).seconds)
+        tell(report, configuration.nodes[index], configuration, MonotonicClock.now() - began)
     }
 
     private func takeOver(
@@ -143,20 +152,23 @@ struct RestoreCommand: AsyncParsableCommand {
     }
 
     private func tell(
-        _ report: NodeRestore.Report,
+        _ restored: NodeRestore.Report,
         _ node: ClusterConfiguration.Node,
         _ configuration: ClusterConfiguration,
-        _ seconds: Double
+        _ took: Interval
     ) {
-        let time = UTCText.of(report.time)
-        Output.line(
-            """
-            \(node.id) has the cluster "\(report.cluster)" as of \(time): \(report.groups) groups, \
-            \(SizeText.short(report.bytes)), in \((seconds * 10).rounded() / 10) s.
-            Missing: what was acknowledged after \(time). Rooms begin new epochs, which tells clients of it.
-            """
+        // A relative data_dir is the node's only if the node has this working directory, too.
+        let resolved = realpath(node.dataDirectory, nil)
+        defer { free(resolved) }
+        let directory = resolved.map { String(cString: $0) } ?? node.dataDirectory
+        var report = RestoreReport(restored, isJSON: json)
+        report.add(
+            "Restored for \(node.id) in \(directory), in \(took.roundedSeconds) s.",
+            ["node": node.id, "directory": directory, "cluster_id": restored.identity, "restore_ms": took.milliseconds]
         )
-        tellNext(node, configuration, identity: report.identity)
+        report.addMissing(from: restored)
+        report.finish()
+        if !json { tellNext(node, configuration, identity: restored.identity) }
     }
 
     private func tellNext(
@@ -166,7 +178,7 @@ struct RestoreCommand: AsyncParsableCommand {
     ) {
         Output.line("Next: vencejo serve --node \(node.id)")
         if !configuration.cluster.id.isEmpty {
-            Output.line("      first, set cluster.id = \"\(identity)\": this is a new cluster")
+            Output.line("      first, set cluster.id = \"\(identity)\" for all nodes: this is a new cluster")
         }
         let others = configuration.nodes.filter { $0.id != node.id }
         guard !others.isEmpty else { return }
@@ -181,39 +193,75 @@ struct RestoreCommand: AsyncParsableCommand {
     private func runBeside(_ configuration: ClusterConfiguration) async throws {
         let folder = work ?? ProcessEnvironment.all["TMPDIR"] ?? "/tmp"
         let until = until.flatMap(UTCText.parse)
-        try await RestoredNode.run(files, try keyOptions.key(), configuration, until: until, in: folder) { node in
-            if drill { return try await rehearse(node) }
-            if let keys { try await bringBack(keys: keys, from: node, configuration) }
-            if let rooms { try await bringBack(rooms: rooms, from: node, configuration) }
+        let metrics = metricsFile.map { BackupMetrics(path: $0, job: .drill, cluster: configuration.cluster.name) }
+        do {
+            try await RestoredNode.run(files, try keyOptions.key(), configuration, until: until, in: folder) { node in
+                var report = RestoreReport(node.report, isJSON: json)
+                defer { report.finish() }
+                let (written, ready) = (node.restoreTime.milliseconds, node.startTime.milliseconds)
+                report.add(
+                    "Written in \(written) ms, ready after another \(ready) ms.",
+                    ["restore_ms": written, "start_ms": ready]
+                )
+                if drill { return try await rehearse(node, metrics, &report) }
+                if let keys { try await bringBack(keys: keys, from: node, configuration, &report) }
+                if let rooms { try await bringBack(rooms: rooms, from: node, configuration, &report) }
+            }
+        } catch {
+            metrics?.noteFailure()
+            throw error
         }
     }
 
-    private func rehearse(_ node: RestoredNode) async throws {
-        let differences = try await RestoreDrill(node: node).differences()
-        let stock = node.report.stock ?? NodeRestore.Stock()
-        Output.line(
-            "restored \(node.report.cluster) as of \(UTCText.of(node.report.time)): \(stock.rooms.count) rooms with "
-                + "\(stock.messages) messages, \(stock.keys) keys, \(SizeText.short(node.report.bytes))"
+    private func rehearse(_ node: RestoredNode, _ metrics: BackupMetrics?, _ report: inout RestoreReport) async throws {
+        let outcome = try await RestoreDrill(node: node).run()
+        let (rooms, keys) = (outcome.roomReads, outcome.keyReads)
+        report.add(
+            "Reads of rooms: \(rooms). Reads of keys: \(keys).",
+            [
+                "room_reads": rooms.times.count, "room_read_median_ms": rooms.median,
+                "room_read_longest_ms": rooms.longest, "key_reads": keys.times.count,
+                "key_read_median_ms": keys.median, "key_read_longest_ms": keys.longest,
+            ]
         )
-        Output.line(
-            "written in \(node.restoreTime.milliseconds) ms, ready after another \(node.startTime.milliseconds) ms"
-        )
-        for difference in differences { Output.error("vencejo: \(difference)") }
-        if !differences.isEmpty { throw ExitCode.failure }
-        Output.line("The restored node has what the backup has.")
+        let isGood = outcome.differences.isEmpty
+        report.add(isGood ? "The restored node has what the backup has." : nil, ["differences": outcome.differences])
+        for difference in outcome.differences { Output.error("vencejo: \(difference)") }
+        guard isGood else { throw ExitCode.failure }
+        let figures: [BackupMetrics.Figure] = [
+            .init(
+                name: "recovery_seconds",
+                help: "How long the last good drill took until its node was ready.",
+                value: (node.restoreTime + node.startTime).seconds
+            ),
+            .init(
+                name: "longest_read_seconds",
+                help: "The longest read of the last good drill.",
+                value: ((rooms.times + keys.times).max() ?? .zero).seconds
+            ),
+        ]
+        if metrics?.noteSuccess(figures) == false { throw ExitCode.failure }
     }
 
     private func bringBack(
         keys pattern: String,
         from node: RestoredNode,
-        _ configuration: ClusterConfiguration
+        _ configuration: ClusterConfiguration,
+        _ report: inout RestoreReport
     ) async throws {
+        let began = MonotonicClock.now()
         let targets = RedisEndpoint.all(of: configuration)
         let restore = KeyRestore(source: node.redis, targets: targets, pattern: pattern, replaces: replace)
         let outcome = try await restore.run()
-        Output.line(
+        let took = MonotonicClock.now() - began
+        report.add(
             "\(outcome.copied) keys are back"
                 + (outcome.kept > 0 ? ", \(outcome.kept) are there and were left (--replace overwrites them)" : "")
+                + ", in \(took.roundedSeconds) s.",
+            [
+                "keys_back": outcome.copied, "keys_left": outcome.kept, "keys_refused": outcome.failures,
+                "keys_ms": took.milliseconds,
+            ]
         )
         guard outcome.failures > 0 else { return }
         Output.error("vencejo: \(outcome.failures) keys were not taken: \(outcome.reason)")
@@ -223,10 +271,12 @@ struct RestoreCommand: AsyncParsableCommand {
     private func bringBack(
         rooms pattern: String,
         from node: RestoredNode,
-        _ configuration: ClusterConfiguration
+        _ configuration: ClusterConfiguration,
+        _ report: inout RestoreReport
     ) async throws {
+        let began = MonotonicClock.now()
         let glob = Glob(Array(pattern.utf8))
-        let names = (node.report.stock?.rooms ?? []).filter { !$0.name.isHidden && glob.matches($0.name.bytes) }
+        let names = node.report.stock.rooms.filter { !$0.name.isHidden && glob.matches($0.name.bytes) }
         var settings = ClientSettings()
         settings.token = token
         let target = try await VencejoClient.connect(configuration.gatewayURLs, settings: settings)
@@ -235,9 +285,15 @@ struct RestoreCommand: AsyncParsableCommand {
         let outcome = try await restore.run(names.map { "\($0.name)" })
         await source.close()
         await target.close()
-        Output.line(
+        let took = MonotonicClock.now() - began
+        report.add(
             "\(outcome.messages) messages are back in \(outcome.rooms) rooms"
                 + (outcome.repeats > 0 ? ", \(outcome.repeats) were back already" : "")
+                + ", in \(took.roundedSeconds) s.",
+            [
+                "rooms_back": outcome.rooms, "messages_back": outcome.messages,
+                "messages_back_already": outcome.repeats, "rooms_ms": took.milliseconds,
+            ]
         )
     }
 }

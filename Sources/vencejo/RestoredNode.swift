@@ -59,7 +59,7 @@ struct RestoredNode: Sendable {
         let began = MonotonicClock.now()
         let restore = try NodeRestore(configuration: own, node: name, keepsRecords: false)
         for file in files { _ = try BackupVerifier.read(file, key, "restore") { try restore.take($0) } }
-        let report = try restore.finish(until: until, takesStock: true)
+        let report = try restore.finish(until: until)
         let restored = MonotonicClock.now()
         LogThreshold.set(.error)
         let logger = Logger(label: name) { ThresholdLogHandler(label: $0, format: .text) }

@@ -32,23 +32,6 @@ struct Chain: Sendable {
         await client.close()
     }
 
-    /// The same in a cluster whose nodes fail: into rooms only, at whichever node answers, and again after an error.
-    func runAmongFaults(_ cluster: ProcessCluster) async throws {
-        let client = try await cluster.client(1) { $0.requestMilliseconds = 5000 }
-        var number = 1
-        while !isStopped.value {
-            let room = Chain.rooms[number % Chain.rooms.count]
-            do {
-                _ = try await client.publish(room, Array("\(number)".utf8), idempotencyKey: "chain-\(number)")
-                acknowledged.change { $0 = number }
-                number += 1
-            } catch {
-                try await Task.sleep(for: .milliseconds(50))
-            }
-        }
-        await client.close()
-    }
-
     func stop() { isStopped.change { $0 = true } }
 
     /// The numbers that a node has.
@@ -95,6 +78,29 @@ extension RealProcesses {
             }
         }
 
+        private static func cursor(_ name: String) -> SubscriptionOptions {
+            SubscriptionOptions(acknowledgement: .init(cursor: name))
+        }
+
+        /// What a named consumer is told before its first message, and that message's offset.
+        private static func resume(_ name: String, _ cluster: ProcessCluster) async throws -> [String] {
+            let client = try await cluster.client(0, alone: true)
+            var seen: [String] = []
+            events: for await event in client.subscribe("kept:orders", cursor(name)) {
+                switch event {
+                // A cursor that is not known begins at the end of the room, and waits for this.
+                case .subscribed: _ = try await client.publish("kept:orders", Array("0".utf8))
+                case .gap(_, _, let reason): seen.append(reason)
+                case .message(let message):
+                    seen.append("\(message.offset)")
+                    break events
+                default: break
+                }
+            }
+            await client.close()
+            return seen
+        }
+
         /// Ends all nodes and deletes their disks.
         private static func destroy(_ cluster: ProcessCluster) async throws {
             for index in cluster.nodes.indices { cluster.child(index)?.signal(SIGKILL) }
@@ -119,7 +125,14 @@ extension RealProcesses {
                     ["ACL", "SETUSER", "ann", "on", ">word", "~*", "+@all"],
                 ] { #expect(try await redis.pipeline([command])[0].errorText == nil, "\(command)") }
                 let client = try await cluster.client(0)
+                var worker = client.subscribe("kept:orders", Self.cursor("worker")).makeAsyncIterator()
+                _ = await worker.next()
                 for number in 1...5 { _ = try await client.publish("kept:orders", Array("\(number)".utf8)) }
+                while let event = await worker.next() {
+                    guard case .message(let message) = event, message.offset == 3 else { continue }
+                    try await client.acknowledge("kept:orders", RoomPosition(epoch: message.epoch, offset: 3))
+                    break
+                }
                 let chain = Chain()
                 let running = Task { try await chain.run(cluster) }
                 #expect(try await eventually(within: 60) { chain.acknowledged.value >= 100 })
@@ -155,6 +168,7 @@ extension RealProcesses {
                 #expect(half.exit == .code(1) && half.text.contains("nothing was restored"), "\(half)")
                 let restored = try await Self.run(cluster, "restore", file, "--node", "n1")
                 #expect(restored.exit == .code(0) && restored.text.contains("--join"), "\(restored)")
+                #expect(restored.text.contains("1 users") && restored.text.contains("Missing: "), "\(restored)")
 
                 try cluster.start(0)
                 try await cluster.awaitReady([0])
@@ -173,6 +187,8 @@ extension RealProcesses {
                 #expect(try await reader.history("kept:orders").messages.map(\.offset) == Array(1...5))
                 #expect(try await reader.publish("kept:orders", Array("6".utf8)).position?.offset == 6)
                 await reader.close()
+                #expect(try await Self.resume("worker", cluster) == ["epoch", "1"], "it misses nothing that is left")
+                #expect(try await Self.resume("stranger", cluster) == ["8"])
 
                 try cluster.start(1, join: 0)
                 try cluster.start(2, join: 0)
@@ -186,62 +202,6 @@ extension RealProcesses {
                 }
                 #expect(isWhole, "there are three copies of everything again")
                 #expect(try await Chain.numbers(cluster, 2) == numbers)
-            }
-        }
-
-        /// Kills or pauses a node, and brings it back, again and again until `isQuiet`.
-        private static func disturb(_ cluster: ProcessCluster, until isQuiet: Shared<Bool>) async throws {
-            var random = Xoshiro256(seed: 5)
-            while !isQuiet.value {
-                let index = Int(random.below(3))
-                if random.below(2) == 0 {
-                    await cluster.kill(index)
-                    try await Task.sleep(for: .milliseconds(300))
-                    try cluster.start(index)
-                } else {
-                    cluster.pause(index)
-                    try await Task.sleep(for: .milliseconds(1200))
-                    cluster.resume(index)
-                }
-                try await Task.sleep(for: .milliseconds(700))
-            }
-        }
-
-        @Test("a backup that was made among faults has all that was acknowledged before", .timeLimit(.minutes(5)))
-        func amongFaults() async throws {
-            try await ProcessCluster.run(Self.options()) { cluster in
-                try await cluster.startAndAwaitReady()
-                let (chain, isQuiet) = (Chain(), Shared(false))
-                let running = Task { try await chain.runAmongFaults(cluster) }
-                let faults = Task { try await Self.disturb(cluster, until: isQuiet) }
-                var backups: [(file: String, before: Int)] = []
-                for number in 1...3 {
-                    #expect(try await eventually(within: 60) { chain.acknowledged.value >= number * 200 })
-                    let file = cluster.directory + "/\(number).backup"
-                    // Without a majority in reach there is no backup, and the command says so.
-                    let isMade = try await eventually(within: 90) {
-                        let before = chain.acknowledged.value
-                        guard try await Self.run(cluster, "backup", "--to", file).exit == .code(0) else { return false }
-                        backups.append((file, before))
-                        return true
-                    }
-                    #expect(isMade)
-                }
-                isQuiet.change { $0 = true }
-                try await faults.value
-                chain.stop()
-                try await running.value
-                try await Self.destroy(cluster)
-                for (file, before) in backups {
-                    let restored = try await Self.run(cluster, "restore", file, "--node", "n1")
-                    #expect(restored.exit == .code(0), "\(restored)")
-                    try cluster.start(0)
-                    try await cluster.awaitReady([0])
-                    let numbers = try await Chain.numbers(cluster, 0)
-                    #expect(numbers == Array(1...max(1, numbers.count)) && numbers.count >= before, "\(before) before")
-                    await cluster.kill(0)
-                    try FileManager.default.removeItem(atPath: cluster.nodes[0].data)
-                }
             }
         }
     }

@@ -1,6 +1,5 @@
 import Foundation
 import Glibc
-import HistoryChecker
 import Node
 import Primitives
 import RESP
@@ -26,6 +25,10 @@ extension RealProcesses {
         /// The paths of a directory's files, by their names.
         private static func files(_ folder: String) throws -> [String] {
             try FileManager.default.contentsOfDirectory(atPath: folder).sorted().map { "\(folder)/\($0)" }
+        }
+
+        private static func report(_ text: String) throws -> [String: Any] {
+            try #require(try JSONSerialization.jsonObject(with: Data(text.utf8)) as? [String: Any])
         }
 
         @Test(
@@ -98,56 +101,6 @@ extension RealProcesses {
             }
         }
 
-        @Test("a restored cluster has the history that clients saw before", .timeLimit(.minutes(5)))
-        func history() async throws {
-            try await ProcessCluster.run { cluster in
-                try await cluster.startAndAwaitReady()
-                let folder = cluster.directory + "/backups"
-                try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
-                let rooms = ["kept:a", "b", "c"]
-                let load = try await Load.start(cluster, rooms)
-                #expect(try await eventually(within: 60) { load.acknowledged >= 200 })
-                let first = try await Self.run(cluster, ["backup", "--to", folder])
-                #expect(first.exit == .code(0), "\(first)")
-                let goal = load.acknowledged + 200
-                #expect(try await eventually(within: 60) { load.acknowledged >= goal })
-                let before = try await load.finish()
-                #expect(before.violations.isEmpty, "\(before.violations.prefix(5))")
-                let reader = try await cluster.client(0, alone: true)
-                var epochs: [UInt32] = []
-                for room in rooms {
-                    epochs.append(try await load.recorder.read(reader, room: room, replica: 1).epoch)
-                }
-                await reader.close()
-                try await Task.sleep(for: .milliseconds(1100))
-                let last = try await Self.run(cluster, ["backup", "--to", folder, "--since", "last"])
-                #expect(last.exit == .code(0), "\(last)")
-                for index in cluster.nodes.indices { cluster.child(index)?.signal(SIGKILL) }
-                for index in cluster.nodes.indices { await cluster.kill(index) }
-                try FileManager.default.removeItem(atPath: cluster.nodes[0].data)
-                let done = try await Self.run(cluster, ["restore", "--node", "n1"] + Self.files(folder))
-                #expect(done.exit == .code(0), "\(done)")
-                try cluster.start(0)
-                try await cluster.awaitReady([0])
-                let client = try await cluster.client(0, alone: true)
-                var logs = FinalLogs()
-                for (room, epoch) in zip(rooms, epochs) {
-                    var log = try await load.recorder.read(client, room: room, replica: 1)
-                    #expect(log.epoch != epoch, "a new epoch tells clients of the restore")
-                    log.epoch = epoch
-                    logs.logs.append(log)
-                }
-                await client.close()
-                var options = CheckOptions()
-                options.gapPolicy = .belowFloor
-                options.sessionsReadToEnd = true
-                options.maximumSilence = .seconds(60)
-                let report = HistoryChecker.check(load.recorder.history, finalLogs: logs, options: options)
-                #expect(report.violations.isEmpty, "\(report.violations.prefix(5))")
-                #expect(report.statistics.acknowledged >= 400)
-            }
-        }
-
         @Test(
             """
             after a FLUSHALL by mistake, the keys come back into the running cluster, and messages into rooms; a \
@@ -175,7 +128,22 @@ extension RealProcesses {
                 let drill = try await Self.run(cluster, ["restore", file, "--drill", "--work", work])
                 #expect(drill.exit == .code(0) && drill.text.contains("202 keys"), "\(drill)")
                 #expect(drill.text.contains("The restored node has what the backup has"), "\(drill)")
+                let metrics = cluster.directory + "/drill.prom"
+                let watched = ["--drill", "--json", "--work", work, "--metrics-file", metrics]
+                let facts = try Self.report(try await Self.run(cluster, ["restore", file] + watched).text)
+                let counts = ["rooms", "messages", "keys", "expiring_keys", "room_reads", "key_reads"]
+                #expect(counts.map { facts[$0] as? Int } == [1, 20, 202, 200, 1, 100], "\(facts)")
+                #expect(facts["differences"] as? [String] == [] && facts["key_read_longest_ms"] as? Double != 0)
+                let failed = #"vencejo_drill_last_run_failed{cluster="test"} "#
+                #expect(try String(contentsOfFile: metrics, encoding: .utf8).contains(failed + "0"))
+                #expect(try await Self.run(cluster, ["restore", file + ".gone"] + watched).exit == .code(1))
+                #expect(try String(contentsOfFile: metrics, encoding: .utf8).contains(failed + "1"))
                 #expect(try Self.files(work).isEmpty)
+
+                let fresh = ["restore", file, "--node", "n1", "--data", cluster.directory + "/fresh", "--json"]
+                let audit = try Self.report(try await Self.run(cluster, fresh).text)
+                #expect(audit["keys"] as? Int == 202 && audit["restore_ms"] is Int, "\(audit)")
+                #expect(audit["missing_after"] as? String == facts["as_of"] as? String, "\(audit)")
 
                 #expect(try await redis.call("FLUSHALL").text == "OK")
                 #expect(

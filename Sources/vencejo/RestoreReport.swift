@@ -1,0 +1,71 @@
+import EventLoops
+import Node
+import Primitives
+
+/// Tells what a restore has done: line by line as it happens, or as one JSON object at the end.
+struct RestoreReport {
+    private let isJSON: Bool
+    private var members: [String] = []
+
+    /// Begins with what the backup has, and what it cannot have.
+    init(_ restored: NodeRestore.Report, isJSON: Bool) {
+        self.isJSON = isJSON
+        let (stock, time) = (restored.stock, UTCText.of(restored.time))
+        let age = (max(WallClock.now(), restored.time) - restored.time) / 1000
+        add(
+            """
+            The backup has the cluster "\(restored.cluster)" as of \(time), \(RestoreReport.span(age)) ago: \
+            \(stock.rooms.count) rooms with \(stock.messages) messages, \(stock.keys) keys, \(stock.users) users, \
+            \(stock.revocations) revocations, \(SizeText.short(restored.bytes)).
+            """,
+            [
+                "cluster": restored.cluster, "as_of": time, "age_seconds": age, "backups": restored.backups,
+                "groups": restored.groups, "bytes": restored.bytes, "rooms": stock.rooms.count,
+                "messages": stock.messages, "keys": stock.keys, "expiring_keys": stock.expiringKeys,
+                "users": stock.users, "revocations": stock.revocations,
+            ]
+        )
+    }
+
+    /// Adds a line for people, and the same for programs. Values are texts, lists of texts, numbers or booleans.
+    mutating func add(_ line: String?, _ values: KeyValuePairs<String, any CustomStringConvertible>) {
+        if !isJSON, let line { Output.line(line) }
+        for (name, value) in values {
+            let text =
+                switch value {
+                case let text as String: JSONPayload.quote(text)
+                case let texts as [String]: "[\(texts.map(JSONPayload.quote).joined(separator: ","))]"
+                default: value.description
+                }
+            members.append("\"\(name)\":\(text)")
+        }
+    }
+
+    /// Adds what a new cluster lacks.
+    mutating func addMissing(from restored: NodeRestore.Report) {
+        let (time, records) = (UTCText.of(restored.time), UTCText.of(restored.recordsTime))
+        add(
+            """
+            Missing: what was acknowledged after \(time), and changes of users and revocations\
+            \(records == time ? " since then" : " after \(records)").
+            Rooms begin new epochs, which tells clients of it. Named cursors get the retained messages again.
+            """,
+            ["missing_after": time, "users_missing_after": records]
+        )
+    }
+
+    func finish() { if isJSON { Output.line("{\(members.joined(separator: ","))}") } }
+
+    private static func span(_ seconds: UInt64) -> String {
+        switch seconds {
+        case ..<120: "\(seconds) s"
+        case ..<7200: "\(seconds / 60) min"
+        default: "\(seconds / 3600) h"
+        }
+    }
+}
+
+extension Interval {
+    /// Seconds with one decimal, for people.
+    var roundedSeconds: Double { (seconds * 10).rounded() / 10 }
+}
