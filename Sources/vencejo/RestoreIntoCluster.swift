@@ -17,7 +17,11 @@ struct KeyRestore: Sendable {
     }
 
     private static let databases = 16
+    /// Keys that are read at once. They are few, because their sizes are not known before.
     private static let together = 32
+    /// What is written at once. Each write waits for the disks of a majority, however little it has.
+    private static let writtenKeys = 1000
+    private static let writtenBytes = 1 << 20
 
     let source: RedisEndpoint
     /// The first one that answers is used.
@@ -65,20 +69,22 @@ struct KeyRestore: Sendable {
                 cursor = next
                 var keys = (page[1].elements ?? []).compactMap(\.bytes)[...]
                 while !keys.isEmpty {
-                    try copy(Array(keys.prefix(KeyRestore.together)), from, to, &outcome)
-                    keys = keys.dropFirst(KeyRestore.together)
+                    var (commands, bytes) = ([[[UInt8]]](), 0)
+                    while !keys.isEmpty, commands.count < KeyRestore.writtenKeys, bytes < KeyRestore.writtenBytes {
+                        let more = try read(Array(keys.prefix(KeyRestore.together)), from)
+                        keys = keys.dropFirst(KeyRestore.together)
+                        commands += more
+                        bytes += more.joined().reduce(0) { $0 + $1.count }
+                    }
+                    try write(commands, to, &outcome)
                 }
             } while cursor != "0"
         }
         return outcome
     }
 
-    private func copy(
-        _ keys: [[UInt8]],
-        _ from: RedisQuestions,
-        _ to: RedisQuestions,
-        _ outcome: inout Outcome
-    ) throws(ImportSocketError) {
+    /// Returns the commands that bring these keys back.
+    private func read(_ keys: [[UInt8]], _ from: RedisQuestions) throws(ImportSocketError) -> [[[UInt8]]] {
         func words(_ texts: String...) -> [[UInt8]] { texts.map { Array($0.utf8) } }
         let values = try from.ask(keys.flatMap { [words("DUMP") + [$0], words("PEXPIRETIME") + [$0]] })
         var commands: [[[UInt8]]] = []
@@ -91,6 +97,12 @@ struct KeyRestore: Sendable {
                     + (replaces ? words("REPLACE") : [])
             )
         }
+        return commands
+    }
+
+    private func write(_ commands: [[[UInt8]]], _ to: RedisQuestions, _ outcome: inout Outcome)
+        throws(ImportSocketError)
+    {
         guard !commands.isEmpty else { return }
         for reply in try to.ask(commands) {
             guard let error = reply.errorText else {
