@@ -10,6 +10,34 @@ import VencejoClient
 extension RealProcesses {
     /// What former releases stored, and their programs beside this one.
     @Suite struct ReleaseTests {
+        /// A release whose data is in `Releases`, and the epochs that its rooms got.
+        struct Release: Sendable, CustomTestStringConvertible {
+            var version: String
+            var orders: UInt64
+            var lobby: UInt64
+            var spaced: UInt64
+            /// The data has the user `ann` of Redis clients.
+            var hasUser = false
+
+            var testDescription: String { version }
+        }
+
+        static let releases = [
+            Release(
+                version: "0.1.0",
+                orders: 0x24ac_5a49_a6bf_4995,
+                lobby: 0x675f_33e6_2d81_dda3,
+                spaced: 0x9cc2_558e_d324_9a7d
+            ),
+            Release(
+                version: "0.2.0",
+                orders: 0xd048_3aee_b8b7_eee5,
+                lobby: 0xc63b_197e_b325_9593,
+                spaced: 0xe3c8_3737_f715_5cc1,
+                hasUser: true
+            ),
+        ]
+
         /// As the cluster that wrote the data had it. Nothing expires, or the data would be gone one day.
         private static var options: ProcessCluster.Options {
             var options = ProcessCluster.Options()
@@ -44,13 +72,13 @@ extension RealProcesses {
             }
         }
 
-        private static func checkRooms(_ client: VencejoClient) async throws {
-            #expect(try await offsets(client, "kept:orders", epoch: 0x24ac_5a49_a6bf_4995) == Array(1...200))
-            #expect(try await offsets(client, "lobby", epoch: 0x675f_33e6_2d81_dda3) == Array(1...150))
+        private static func checkRooms(_ client: VencejoClient, _ release: Release) async throws {
+            #expect(try await offsets(client, "kept:orders", epoch: release.orders) == Array(1...200))
+            #expect(try await offsets(client, "lobby", epoch: release.lobby) == Array(1...150))
             let last = try await client.history("späti räume", limit: 1, reverse: true)
             let texts = last.messages.map { String(decoding: $0.data, as: UTF8.self) }
             #expect(texts == [#"{"text": "gr\u00fc\u00dfe 3"}"#])
-            #expect(last.top == RoomPosition(epoch: 0x9cc2_558e_d324_9a7d, offset: 3))
+            #expect(last.top == RoomPosition(epoch: release.spaced, offset: 3))
         }
 
         private static func checkKeys(_ redis: RedisSocket) async throws {
@@ -73,13 +101,17 @@ extension RealProcesses {
             #expect(pending?.first == .integer(2))
         }
 
-        @Test("data of release 0.1.0 opens whole: messages, positions, named cursors and keys", .timeLimit(.minutes(3)))
-        func data() async throws {
+        @Test(
+            "data of a former release opens whole: messages, positions, named cursors, keys and users",
+            .timeLimit(.minutes(3)),
+            arguments: releases
+        )
+        func data(of release: Release) async throws {
             try await ProcessCluster.run(Self.options) { cluster in
-                try Self.unpack("0.1.0", for: cluster)
+                try Self.unpack(release.version, for: cluster)
                 try await cluster.startAndAwaitReady()
                 let client = try await cluster.client(0)
-                try await Self.checkRooms(client)
+                try await Self.checkRooms(client, release)
 
                 let worker = SubscriptionOptions(acknowledgement: .init(cursor: "worker", window: 256))
                 var first: UInt64?
@@ -90,11 +122,12 @@ extension RealProcesses {
                 }
                 #expect(first == 121, "the consumer had acknowledged 120")
                 let next = try await client.publish("lobby", Array("1".utf8))
-                #expect(next.position == RoomPosition(epoch: 0x675f_33e6_2d81_dda3, offset: 151))
+                #expect(next.position == RoomPosition(epoch: release.lobby, offset: 151))
                 await client.close()
 
                 let redis = try await RedisSocket.connect(cluster.nodes[2].resp)
                 try await Self.checkKeys(redis)
+                if release.hasUser { #expect(try await redis.call("AUTH", "ann", "word").text == "OK") }
                 redis.close()
             }
         }
