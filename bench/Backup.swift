@@ -7,8 +7,9 @@ struct Backup: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Fills a cluster, then publishes with and without a backup under way, and restores the last one.",
         discussion: """
-            Rounds with and without backups alternate. In those with them, one backup follows the other. The messages \
-            that fill the cluster are random bytes, which no compression makes smaller.
+            Each round measures publishes without a backup, and then from the beginning of one backup to its end. The \
+            report has the round with the median ratio of the two p99. The messages that fill the cluster are random \
+            bytes, which no compression makes smaller.
             """
     )
 
@@ -20,18 +21,29 @@ struct Backup: ParsableCommand {
     var window = 4
     @Option(help: "Bytes of a message.")
     var size = 128
-    @Option(help: "Rounds, each without and with backups.")
+    @Option(help: "Rounds, each without and with a backup.")
     var rounds = 3
-    @Option(help: "Seconds of each measurement.")
+    @Option(help: "Seconds of each measurement without a backup.")
     var seconds = 10.0
+    @Option(help: "Seconds after which a backup or the restore is given up.")
+    var patience = 600.0
     @OptionGroup var servers: ServerOptions
     @OptionGroup var output: OutputOptions
     @OptionGroup var limits: ThresholdOptions
 
     func validate() throws {
         guard (0...65_536).contains(fill), (1...1024).contains(connections), (1...1024).contains(window),
-            (1...60_000).contains(size), (1...100).contains(rounds), seconds > 0
+            (1...60_000).contains(size), (1...100).contains(rounds), seconds > 0, (1...86_400).contains(patience)
         else { throw ValidationError("a number is out of range") }
+    }
+
+    private struct Round {
+        var without: Measurement
+        var during: Measurement
+        /// How long the backup took.
+        var seconds: Double
+
+        var ratio: Double { (during.latency?.p99 ?? 0) / max(0.001, without.latency?.p99 ?? 0) }
     }
 
     func run() throws {
@@ -47,41 +59,15 @@ struct Backup: ParsableCommand {
         try Filling(port: cluster.file.nodes[0].respPort).write(mebibytes: fill)
         let configuration = "\(workspace.path)/backup/cluster.toml"
         let file = "\(workspace.path)/last.backup"
-        let script = """
-            while :; do
-                rm -f \(file); \(binary) backup --to \(file) --config \(configuration) || exit 1
-            done
-            """
-        var lines: [[Measurement]] = [[], []]
-        for round in 0..<(2 * rounds) {
-            let isBackingUp = round % 2 == 1
-            let backups = isBackingUp ? try shell(script, workspace, "backups") : nil
-            let load = PublishLoad(
-                cluster: cluster,
-                connections: connections,
-                window: window,
-                size: size,
-                rooms: (0..<64).map { "publish-\($0)" }
-            )
-            var line = try load.run(seconds: seconds)
-            if let backups {
-                guard backups.isRunning else { throw BenchError("a backup failed:\n\(backups.logTail())") }
-                // The shell and its backup. The nodes forget it at once.
-                _ = Glibc.kill(-backups.pid, SIGTERM)
-                Clock.sleep(milliseconds: 1000)
-                backups.kill()
-            }
-            line.scenario = isBackingUp ? "publish during backups" : "publish"
-            lines[isBackingUp ? 1 : 0].append(line)
-        }
-        let (backup, restore) = try transfer(binary, configuration, file, workspace)
-        var measurements = lines.map {
-            $0.sorted { ($0.latency?.p99 ?? 0) < ($1.latency?.p99 ?? 0) }[$0.count / 2]
-        }
-        let ratio = (measurements[1].latency?.p99 ?? 0) / max(0.001, measurements[0].latency?.p99 ?? 0)
-        measurements[1].remarks +=
-            ", p99 \((ratio * 100).rounded() / 100) times that without; a backup takes \(backup) s, its restore "
-            + "\(restore) s"
+        let backup = [binary, "backup", "--to", file, "--config", configuration]
+        let all = try (0..<rounds).map { _ in try round(cluster, backup, file, workspace) }
+        var median = all.sorted { $0.ratio < $1.ratio }[rounds / 2]
+        let restore = try restore(binary, configuration, file, workspace)
+        median.without.scenario = "publish"
+        median.during.scenario = "publish during a backup"
+        median.during.remarks +=
+            ", p99 \((median.ratio * 100).rounded() / 100) times that without; this backup took \(median.seconds) s, "
+            + "a restore \(restore) s"
         let report = BenchmarkReport(
             benchmark: "backup",
             machine: describeMachine(),
@@ -89,43 +75,72 @@ struct Backup: ParsableCommand {
                 .init(name: "fill", value: "\(fill) MiB"), .init(name: "rounds", value: "\(rounds)"),
                 .init(name: "window", value: "\(window)"), .init(name: "size", value: "\(size)"),
             ],
-            measurements: measurements
+            measurements: [median.without, median.during]
         )
         try output.finish(report, limits.thresholds)
     }
 
-    private func shell(_ script: String, _ workspace: Workspace, _ name: String) throws -> ServerProcess {
-        try ServerProcess(
-            name: name,
-            arguments: ["/bin/sh", "-c", script],
-            logPath: "\(workspace.path)/\(name).log"
-        )
+    private func load(_ cluster: VencejoCluster) -> PublishLoad {
+        let rooms = (0..<64).map { "publish-\($0)" }
+        return PublishLoad(cluster: cluster, connections: connections, window: window, size: size, rooms: rooms)
     }
 
-    /// Returns the seconds that one backup takes without load, and its restore.
-    private func transfer(
+    private func round(
+        _ cluster: VencejoCluster,
+        _ command: [String],
+        _ file: String,
+        _ workspace: Workspace
+    ) throws -> Round {
+        unlink(file)
+        let without = try load(cluster).run(seconds: seconds)
+        var backup: Result<ServerProcess, any Error>?
+        var (began, seen) = (UInt64(0), UInt64(0))
+        let during = try load(cluster).run(seconds: patience) {
+            let now = Clock.now()
+            // A system call in each turn would slow the publishers down.
+            guard now - seen > 10_000_000 else { return false }
+            seen = now
+            if backup == nil {
+                began = now
+                let log = "\(workspace.path)/backup.log"
+                backup = Result { try ServerProcess(name: "backup", arguments: command, logPath: log) }
+            }
+            return (try? backup?.get())?.isRunning != true
+        }
+        guard let process = try backup?.get() else { throw BenchError("the publishers have lost their connections") }
+        try check(process, made: file)
+        return Round(without: without, during: during, seconds: Backup.seconds(from: began, to: seen))
+    }
+
+    /// Returns the seconds that the restore takes.
+    private func restore(
         _ binary: String,
         _ configuration: String,
         _ file: String,
         _ workspace: Workspace
-    ) throws -> (backup: Double, restore: Double) {
-        func measure(_ script: String, _ name: String, makes result: String) throws -> Double {
-            let begin = Clock.now()
-            let process = try shell(script, workspace, name)
-            while process.isRunning { Clock.sleep(milliseconds: 5) }
-            let seconds = (Double(Clock.now() - begin) / 1e8).rounded() / 10
-            guard access(result, F_OK) == 0 else { throw BenchError("\(name) failed:\n\(process.logTail())") }
-            return seconds
-        }
+    ) throws -> Double {
         let data = "\(workspace.path)/restored"
-        return (
-            try measure("rm -f \(file); \(binary) backup --to \(file) --config \(configuration)", "one", makes: file),
-            try measure(
-                "\(binary) restore \(file) --node n1 --data \(data) --config \(configuration)",
-                "restore",
-                makes: "\(data)/n1/meta/members"
-            )
+        let began = Clock.now()
+        let process = try ServerProcess(
+            name: "restore",
+            arguments: [binary, "restore", file, "--node", "n1", "--data", data, "--config", configuration],
+            logPath: "\(workspace.path)/restore.log"
         )
+        while process.isRunning, Clock.now() - began < UInt64(patience * 1e9) { Clock.sleep(milliseconds: 5) }
+        let seconds = Backup.seconds(from: began, to: Clock.now())
+        try check(process, made: "\(data)/n1/meta/members")
+        return seconds
+    }
+
+    private func check(_ process: ServerProcess, made result: String) throws {
+        guard !process.isRunning else {
+            throw BenchError("the \(process.name) has not ended in \(patience) s: raise --patience, or lower --fill")
+        }
+        guard access(result, F_OK) == 0 else { throw BenchError("the \(process.name) failed:\n\(process.logTail())") }
+    }
+
+    private static func seconds(from began: UInt64, to end: UInt64) -> Double {
+        (Double(end - began) / 1e8).rounded() / 10
     }
 }
 

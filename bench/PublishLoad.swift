@@ -53,7 +53,8 @@ final class PublishLoad {
         sequences = Array(repeating: Array(repeating: 0, count: rooms.count), count: connections)
     }
 
-    func run(seconds: Double) throws -> Measurement {
+    /// Measures for `seconds`, or until `isDone`, which is first asked after the warm-up.
+    func run(seconds: Double, orUntil isDone: () -> Bool = { false }) throws -> Measurement {
         let loop = try LoadLoop()
         defer { loop.closeAll() }
         var progress = Progress()
@@ -72,12 +73,12 @@ final class PublishLoad {
         }
 
         // The warm-up creates the rooms and their logs.
-        drive(loop, connections, until: Clock.now() + 1_000_000_000) { progress.show("warm-up", $0) }
+        drive(loop, connections, until: Clock.now() + 1_000_000_000, or: { false }) { progress.show("warm-up", $0) }
         (acknowledged, failed) = (0, 0)
         let cpuBefore = cluster.processorMicroseconds()
         let begin = Clock.now()
         isMeasuring = true
-        drive(loop, connections, until: begin + UInt64(seconds * 1e9)) { progress.show("publishing", $0) }
+        drive(loop, connections, until: begin + UInt64(seconds * 1e9), or: isDone) { progress.show("publishing", $0) }
         let elapsed = Double(Clock.now() - begin) / 1e9
         isMeasuring = false
         let cpu = zip(cluster.processorMicroseconds(), cpuBefore).map { Double($0 - $1) }
@@ -106,10 +107,11 @@ final class PublishLoad {
         _ loop: LoadLoop,
         _ connections: [Connection],
         until deadline: UInt64,
+        or isDone: () -> Bool,
         show: (Double) -> Void
     ) {
         let begin = Clock.now()
-        while case let now = Clock.now(), now < deadline, closed < connections.count {
+        while case let now = Clock.now(), now < deadline, closed < connections.count, !isDone() {
             for connection in connections where connection.state == .ready {
                 while inFlight[connection.tag] < window { publish(loop, connection) }
             }
