@@ -22,7 +22,7 @@ struct FirstNodeOptions: ParsableArguments {
     static func tellNext(_ node: ClusterConfiguration.Node, _ configuration: ClusterConfiguration, identity: String) {
         Output.line("Next: vencejo serve --node \(node.id)")
         if !configuration.cluster.id.isEmpty {
-            Output.line("      first, set cluster.id = \"\(identity)\": this is a new cluster")
+            Output.line("      first, set cluster.id = \"\(identity)\" for all nodes: this is a new cluster")
         }
         let others = configuration.nodes.filter { $0.id != node.id }
         guard !others.isEmpty else { return }
