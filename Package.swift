@@ -27,7 +27,7 @@ let common: [SwiftSetting] =
     + (warningsAsErrors ? [.treatAllWarnings(as: .error)] : [])
 
 // The program that is shipped needs no Swift on its machine, and calls into the language's runtime directly, which
-// saves 3 to 5 % of a GET's time (docs/measurements.md).
+// saves a little of the time of each command.
 let withRuntime = unsafe(["-static-stdlib"], .release)
 
 // Debug builds compile in two thirds of the time of a release build, and again in seconds after a change. Their cores

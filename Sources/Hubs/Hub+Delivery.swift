@@ -155,7 +155,7 @@ extension Hub {
         func wait(_ token: RequestToken, _ serial: UInt32, _ options: SubscribeOptions) {
             // The client may have left the room in the meantime.
             guard subscriptionRow(token.session, room, serial) != nil else { return }
-            table[room].waiting.append(SessionTable.Waiting(token: token, options: options))
+            table.wait(token, options, in: room)
         }
         for item in storing where item.room == room { wait(item.token, item.serial, item.options) }
         storing.removeAll { $0.room == room }

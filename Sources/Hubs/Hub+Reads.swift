@@ -270,7 +270,7 @@ extension Hub {
         _ error: RequestError
     ) {
         guard options.patience != .endless else {
-            table[room].waiting.append(SessionTable.Waiting(token: token, options: options))
+            table.wait(token, options, in: room)
             return
         }
         // Without an answer, the client is not in the room, whatever the owner has done. So the error may say that
@@ -327,7 +327,7 @@ extension Hub {
             } else if table[room].isLive {
                 begin(waiter.token, room, waiter.options)
             } else {
-                table[room].waiting.append(waiter)
+                table.wait(waiter.token, waiter.options, in: room)
             }
         }
     }

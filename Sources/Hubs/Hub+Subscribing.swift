@@ -43,7 +43,7 @@ extension Hub {
         if table[room].isLive {
             begin(token, room, options)
         } else {
-            table[room].waiting.append(SessionTable.Waiting(token: token, options: options))
+            table.wait(token, options, in: room)
         }
     }
 
@@ -106,7 +106,7 @@ extension Hub {
         let slot = token.session.slot
         let state = table[room]
         guard state.isLive else {
-            table[room].waiting.append(SessionTable.Waiting(token: token, options: options))
+            table.wait(token, options, in: room)
             return
         }
         if options.isCounted, state.subscribers > 1 {

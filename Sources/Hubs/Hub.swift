@@ -87,7 +87,7 @@ package final class Hub {
         for (token, pattern) in patterns.takeOverdue(at: now) { directives.append(.patternSubscribed(token, pattern)) }
         tickStoring()
         tickDetour()
-        for room in table.roomSlots {
+        for room in table.restlessRooms() {
             if !table[room].waiting.isEmpty { tickWaiting(room) }
             for slot in table[room].behind {
                 if let row = table.row(slot, room) { advance(slot, row) }

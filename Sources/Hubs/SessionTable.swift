@@ -11,6 +11,8 @@ struct SessionTable {
     private var rooms: [Room] = []
     private var freeRooms: [HubRoomID] = []
     private var ids: [RoomName: HubRoomID] = [:]
+    /// Rooms that may have subscriptions which wait or are behind, so that a tick need not look at all rooms.
+    private var restless: [HubRoomID] = []
     private(set) var openSessions = 0
     private(set) var subscriptions = 0
 
@@ -117,6 +119,8 @@ struct SessionTable {
         fileprivate(set) var behind: [UInt32] = []
         /// Subscriptions that begin when the room's live position is known.
         var waiting: [Waiting] = []
+        /// The slot is in `restless`.
+        fileprivate var isRestless = false
         /// The turn of the last `.broadcast`. The live list is read when the turn's directives are handled, so a
         /// session must not join it while they contain an earlier message.
         var broadcastIn: UInt64 = 0
@@ -197,7 +201,9 @@ struct SessionTable {
         let id: HubRoomID
         if let free = freeRooms.popLast() {
             id = free
+            let isRestless = rooms[Int(free)].isRestless
             rooms[Int(free)] = room
+            rooms[Int(free)].isRestless = isRestless
         } else {
             id = HubRoomID(rooms.count)
             rooms.append(room)
@@ -209,7 +215,28 @@ struct SessionTable {
     /// The slots of all rooms. A free slot has no subscribers.
     var roomSlots: Range<HubRoomID> { 0..<HubRoomID(rooms.count) }
 
+    /// Returns the rooms with subscriptions that wait or are behind.
+    mutating func restlessRooms() -> [HubRoomID] {
+        for id in restless {
+            rooms[Int(id)].isRestless = !rooms[Int(id)].waiting.isEmpty || !rooms[Int(id)].behind.isEmpty
+        }
+        restless = restless.filter { rooms[Int($0)].isRestless }
+        return restless
+    }
+
+    private mutating func noteRestless(_ room: HubRoomID) {
+        guard !rooms[Int(room)].isRestless else { return }
+        rooms[Int(room)].isRestless = true
+        restless.append(room)
+    }
+
     // MARK: Subscriptions
+
+    /// Lets a subscription wait for the room's live position, or for the next tick.
+    mutating func wait(_ token: RequestToken, _ options: SubscribeOptions, in room: HubRoomID) {
+        rooms[Int(room)].waiting.append(Waiting(token: token, options: options))
+        noteRestless(room)
+    }
 
     mutating func subscribe(_ slot: UInt32, _ subscription: Subscription) {
         precondition(row(slot, subscription.room) == nil, "a session is in a room once")
@@ -250,6 +277,7 @@ struct SessionTable {
         let room = Int(sessions[Int(slot)][row].room)
         sessions[Int(slot)][row].mode = .behind
         rooms[room].behind.append(slot)
+        noteRestless(HubRoomID(room))
     }
 
     /// Removes the subscription from the list that it is in.

@@ -130,7 +130,7 @@ final class ShardRuntime: @unchecked Sendable {
         nextOwnership = now + .milliseconds(50)
         let owners = broker.keyOwnerships()
         let shim = node.shim
-        shim.observe(owners)
+        shim.observe(owners, at: now)
         shim.saves.observe(shard: shard.index, changes: broker.keyChanges, isBlocked: appends.isBlocked)
         if let progress = broker.keyProgress(0) { shim.observe(progress) }
         guard shard.index == 0 else { return }

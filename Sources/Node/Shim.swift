@@ -25,7 +25,7 @@ final class Shim: Sendable {
     private struct State {
         /// The members of the cluster, including this node, sorted by name.
         var members: [RESPMember]
-        var partitions: [KeyOwnership]
+        var owners: NamedOwners
     }
 
     init(
@@ -40,10 +40,8 @@ final class Shim: Sendable {
     ) {
         self.configuration = configuration
         self.me = me
-        let partitions = (0..<configuration.keys.partitions).map {
-            KeyOwnership(partition: $0, owner: nil, term: 0, replicas: [])
-        }
-        state = RankedLock(.registry, State(members: [RESPMember(own, me)], partitions: partitions))
+        let owners = NamedOwners(count: configuration.keys.partitions)
+        state = RankedLock(.registry, State(members: [RESPMember(own, me)], owners: owners))
         let saves = KeySaves()
         self.saves = saves
         var actions = RESPActions(
@@ -169,9 +167,9 @@ final class Shim: Sendable {
     }
 
     /// Takes what a shard knows about the owners of its key partitions. Called a few times a second.
-    func observe(_ owners: [KeyOwnership]) {
+    func observe(_ owners: [KeyOwnership], at now: Instant) {
         let topology = state.withLock { state -> RESPTopology in
-            for row in owners where row.partition < state.partitions.count { state.partitions[row.partition] = row }
+            state.owners.observe(owners, at: now)
             return describe(state)
         }
         node.setTopology(topology)
@@ -203,14 +201,14 @@ final class Shim: Sendable {
                 )
             },
             me: index(me) ?? 0,
-            partitions: state.partitions.map { row in
+            partitions: state.owners.partitions.map { row in
                 RESPTopology.KeyPartition(
                     owner: row.owner.flatMap(index),
                     replicas: row.replicas.filter { $0 != row.owner }.compactMap(index),
                     epoch: row.term
                 )
             },
-            epoch: state.partitions.map(\.term).max() ?? 0
+            epoch: state.owners.partitions.map(\.term).max() ?? 0
         )
     }
 }

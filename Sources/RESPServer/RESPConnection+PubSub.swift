@@ -20,11 +20,17 @@ final class Acknowledgements {
         case failed(String)
     }
 
+    /// The most channels of a command that the broker works on at a time. With 30,000 at once, a turn of the loop would
+    /// take so long that other nodes suspect this one.
+    static let window = 512
+
     let kind: Kind
     let names: [[UInt8]]
     var states: [State]
     /// The index of the first acknowledgement that is not written yet.
     var next = 0
+    /// The index of the first name that the broker has not been asked for.
+    var nextAsked = 0
     /// The number of the request for the first name. The others follow.
     private let first: UInt64
 
@@ -114,8 +120,19 @@ extension RESPConnection {
         }
         waiting = .acknowledgements(acknowledging)
         setHolding(true)
-        for (index, name) in names.enumerated() {
+        acknowledge()
+    }
+
+    /// Asks the broker for the next names. Patterns travel together, however many they are.
+    private func ask(_ acknowledging: Acknowledgements) {
+        let kind = acknowledging.kind
+        let count = acknowledging.names.count
+        let end = kind == .pattern ? count : min(count, acknowledging.next + Acknowledgements.window)
+        let indices = acknowledging.nextAsked..<end
+        acknowledging.nextAsked = end
+        for index in indices {
             guard case .asked = acknowledging.states[index] else { continue }
+            let name = acknowledging.names[index]
             if kind != .shard { audit(name, isPattern: kind == .pattern) }
             let token = RequestToken(session: session, command: acknowledging.request(for: index))
             switch kind {
@@ -133,12 +150,13 @@ extension RESPConnection {
                 )
             case .pattern:
                 guard !shard.broker.subscribePattern(token, pattern: Glob(name)) else { break }
-                acknowledging.states[index] = .failed("ERR too many different patterns on this node")
+                acknowledging.states[index] = .failed(
+                    "ERR too many different patterns on this node: raise resp.max_patterns, which is 1000 by default"
+                )
                 shard.metrics.patternsRefused &+= 1
             }
         }
         shard.calledBroker()
-        acknowledge()
     }
 
     func subscribed(_ number: UInt64, _ room: RoomName, _ result: Result<Hubs.SubscribeResult, RequestError>) {
@@ -170,6 +188,7 @@ extension RESPConnection {
     private func acknowledge() {
         guard case .acknowledgements(let acknowledging) = waiting else { return }
         while acknowledging.next < acknowledging.names.count {
+            if acknowledging.next == acknowledging.nextAsked { ask(acknowledging) }
             let name = acknowledging.names[acknowledging.next]
             switch acknowledging.states[acknowledging.next] {
             case .asked: return

@@ -46,6 +46,18 @@ struct PubSubTests {
         await server.stop()
     }
 
+    @Test("A subscription to thousands of channels asks for a part at a time, and is acknowledged in order")
+    func manyChannels() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        let names = (1...1300).map { "c\($0)" }
+        client.send("SUBSCRIBE " + (names + ["c7"]).joined(separator: " "))
+        let wanted = names.enumerated().map { "[subscribe \($1) :\($0 + 1)]" } + ["[subscribe c7 :1300]"]
+        #expect(wanted.map { _ in client.reply() } == wanted)
+        #expect(try await server.onLoop { broker, _ in broker.subscriptionCount } == 1300)
+        await server.stop()
+    }
+
     @Test("A RESP2 subscriber may only do what Redis lets it; PING answers as a push")
     func subscriberMode() async throws {
         let server = try await LocalRESPServer.start()
