@@ -1,3 +1,4 @@
+import PeerProtocol
 import Primitives
 
 /// What a node says about itself in the handshake of each link. It fits into a field of 64 bits that programs of
@@ -52,6 +53,8 @@ package struct Introduction: Equatable, Sendable {
 ///   every other member: its original may still be running, and two nodes with one identity would vote twice. And a
 ///   node that was alone in its cluster, but has others in its file, first asks these whether they belong to another
 ///   cluster. Example: three nodes were tried out one by one, and are then started as a cluster.
+/// - A disk that was restored block by block looks like the original, but other members know better (`DiskMark`). If
+///   one of them says so, the directory counts as a copy. After a start of its machine, a node waits a moment for them.
 package struct ClusterSearch: Sendable {
     package enum Situation: Equatable, Sendable {
         /// The directory is empty.
@@ -79,12 +82,16 @@ package struct ClusterSearch: Sendable {
         var introduction: Introduction
     }
 
-    private let situation: Situation
+    private var situation: Situation
     /// The names of the other nodes in the file.
     private let listed: [String]
     private let own: (name: String, node: NodeID)
     private let cluster: ClusterID?
     private let deadline: Instant
+    /// Until when a member waits for the others, which may know that its disk was restored.
+    private let witnessesDeadline: Instant
+    /// What another node has said that shows that the disk went back in time.
+    package private(set) var loss: String?
     private var met: [NodeID: Met] = [:]
     private var refusal: String?
     /// Since when, and until when, other nodes said that this node's identity is in use.
@@ -97,12 +104,17 @@ package struct ClusterSearch: Sendable {
     /// How long a node that was alone waits for answers.
     package static let patience = Interval.seconds(1)
 
+    /// How long a member waits for the others after a start of its machine. They dial it once a second.
+    package static let witnessesPatience = Interval.seconds(2)
+
+    /// - Parameter hasRebooted: the machine was started since the node last ran.
     package init(
         _ situation: Situation,
         listed: [String],
         own name: String,
         node: NodeID,
         cluster: ClusterID?,
+        hasRebooted: Bool = false,
         now: Instant
     ) {
         self.situation = situation
@@ -110,6 +122,7 @@ package struct ClusterSearch: Sendable {
         own = (name, node)
         self.cluster = cluster
         deadline = now + ClusterSearch.patience
+        witnessesDeadline = hasRebooted ? now + ClusterSearch.witnessesPatience : now
     }
 
     /// What this node says about itself meanwhile.
@@ -132,10 +145,19 @@ package struct ClusterSearch: Sendable {
 
     package mutating func part(from node: NodeID) { met[node] = nil }
 
+    /// Another node knows that this one had more than its disk has.
+    package mutating func wentBack(_ reason: String) {
+        guard case .member(let others, _, let isAlone) = situation else { return }
+        situation = .member(others: others, isCopy: true, isAlone: isAlone)
+        loss = loss ?? reason
+    }
+
     /// Another node has refused a link.
     package mutating func refused(_ reason: String, at now: Instant) {
         if reason.contains(ClusterSearch.running) {
             inUse = (inUse?.since ?? now, now, reason)
+        } else if reason.contains("\(DuplicateCheck.wentBack) of '\(own.name)'") {
+            wentBack(reason)
         } else if reason.contains(ClusterSearch.differentClusters) {
             refuse(reason)
         } else if reason.contains(ClusterSearch.advice), introduction.isAsking {
@@ -169,7 +191,7 @@ package struct ClusterSearch: Sendable {
         case .joining: return .enter
         case .founding: return founding
         case .member(let others, let isCopy, let isAlone):
-            if isCopy {
+            if isCopy || (now < witnessesDeadline && !isAlone) {
                 let missing = others.filter { met[$0.key] == nil }.map(\.value).sorted()
                 return missing.isEmpty ? .enter : .wait(missing)
             }

@@ -43,6 +43,9 @@ package struct Hello: Equatable, Sendable {
 ///                                            ←   proof, or refusal
 ///       ready, or refusal                    →
 ///
+/// If both hellos say that they understand marks (`MeshWitness`), each side sends the other's last mark once it has
+/// checked the other's proof, just before its own last frame.
+///
 /// A proof is an HMAC-SHA256 with the cluster's secret over the sender's role and the exact bytes of both hellos. The
 /// nonces make every proof unique, the role keeps a proof from being sent back to its maker, and the hellos
 /// authenticate the names.
@@ -63,6 +66,8 @@ package enum HandshakeFrame: Equatable, Sendable {
     case proof([UInt8])
     case ready
     case refusal(String)
+    /// What the sender remembers of the receiver.
+    case mark([UInt8])
 
     /// Appends the frame with its prefix.
     package func encode(into writer: inout ByteWriter) {
@@ -86,6 +91,9 @@ package enum HandshakeFrame: Equatable, Sendable {
         case .refusal(let reason):
             writer.write(UInt8(4))
             writer.writeBytes(Array(reason.utf8.prefix(HandshakeFrame.reasonLimit)))
+        case .mark(let mark):
+            writer.write(UInt8(5))
+            writer.writeBytes(mark)
         }
         let length = writer.count - start - HandshakeFrame.prefixBytes
         writer.bytes[start] = UInt8(truncatingIfNeeded: length)
@@ -137,6 +145,7 @@ package enum HandshakeFrame: Equatable, Sendable {
         case 2: self = .proof([UInt8](try reader.readRaw(count: 32)))
         case 3: self = .ready
         case 4: self = .refusal(try reader.readString(limit: HandshakeFrame.reasonLimit, "reason"))
+        case 5: self = .mark(try reader.readBytes(limit: MarkFrame.limit, "mark"))
         case let other: throw .unknown(field: "handshake frame", value: UInt64(other))
         }
         // The hello of another version may be longer. Accept it here, so that it can be refused because of its version.

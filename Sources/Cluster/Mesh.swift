@@ -35,6 +35,9 @@ package final class Mesh: @unchecked Sendable {
     private let logger: Logger
     private let admit: (Hello) -> String?
     private let onEvent: (MeshEvent) -> Void
+    let witness: (any MeshWitness)?
+    /// What `tell` was given last.
+    private var ownMark: [UInt8] = []
 
     private var peers: [PeerState]
     private var duplicates = DuplicateCheck()
@@ -71,6 +74,7 @@ package final class Mesh: @unchecked Sendable {
     ///   - peers: the other nodes. An element with this node's own name is ignored.
     ///   - admit: called with the hello of a peer that has proven that it knows the secret. Returns a reason to refuse
     ///     it, or nil. May be called more than once per link.
+    ///   - witness: keeps the marks of other nodes, and judges what they have kept of this one.
     ///   - onEvent: called with all events, in order. It may call `send`, but not `stop`.
     package init(
         shard: Shard,
@@ -81,6 +85,7 @@ package final class Mesh: @unchecked Sendable {
         settings: MeshSettings = MeshSettings(),
         logger: Logger,
         admit: @escaping (Hello) -> String? = { _ in nil },
+        witness: (any MeshWitness)? = nil,
         onEvent: @escaping (MeshEvent) -> Void
     ) {
         self.shard = shard
@@ -90,6 +95,7 @@ package final class Mesh: @unchecked Sendable {
         self.settings = settings
         self.logger = logger
         self.admit = admit
+        self.witness = witness
         self.onEvent = onEvent
         self.peers = peers.filter { $0.name != identity.name }
             .map { PeerState(peer: $0, statistics: LinkStatistics(name: $0.name)) }
@@ -221,6 +227,13 @@ package final class Mesh: @unchecked Sendable {
         return true
     }
 
+    /// Gives this node's mark to the witnesses of all peers, also of those that get a link later.
+    package func tell(_ mark: [UInt8]) {
+        guard mark != ownMark else { return }
+        ownMark = mark
+        for index in peers.indices { peers[index].link?.send(mark: mark) }
+    }
+
     package func isUp(_ node: NodeID) -> Bool { peers.contains { $0.link?.node == node } }
 
     /// One row per peer, in the order in which they were added.
@@ -345,7 +358,7 @@ package final class Mesh: @unchecked Sendable {
             name: identity.name,
             node: identity.node,
             incarnation: identity.incarnation,
-            features: identity.features,
+            features: identity.features | (witness == nil ? 0 : MarkFrame.feature),
             nonce: nonce
         )
     }
@@ -406,6 +419,7 @@ package final class Mesh: @unchecked Sendable {
             "link up",
             metadata: ["peer": "\(link.name)", "node": "\(link.node)", "tls": "\(link.tlsVersion ?? "none")"]
         )
+        if !ownMark.isEmpty { link.send(mark: ownMark) }
         onEvent(.up(link.node, name: link.name))
     }
 

@@ -48,6 +48,8 @@ final class MeshLink: ByteStreamHandler {
     private var plainNeeded = 1
     private var ownHello: [UInt8] = []
     private var peerHello: [UInt8] = []
+    /// What the peer remembers of this node. Not proven before its proof.
+    private var knownMark: [UInt8] = []
     private var output = ByteWriter()
     private var isListed = false
     /// Upper bound for the queued bytes: the size of the stream's queue at the last flush, and everything written since
@@ -72,6 +74,9 @@ final class MeshLink: ByteStreamHandler {
     var process: DuplicateCheck.Process {
         DuplicateCheck.Process(name: name, node: node, incarnation: peer?.incarnation ?? 0)
     }
+
+    /// Nil unless both sides understand marks.
+    private var witness: (any MeshWitness)? { (peer?.features ?? 0) & MarkFrame.feature == 0 ? nil : mesh.witness }
 
     // MARK: Handshake
 
@@ -162,10 +167,12 @@ final class MeshLink: ByteStreamHandler {
                 return refuse("the cluster secret of '\(name)' is not this node's")
             }
             if let why = mesh.objectionToProven(self) { return refuse(why) }
+            if let witness, let peer { write(HandshakeFrame.mark(witness.mark(of: peer.node)).encoded()) }
             if role == .acceptor {
                 sendProof()
                 if state == .awaitingProof { state = .awaitingReady }
             } else {
+                if let why = witness?.objection(toOwn: knownMark, knownBy: name) { return refuse(why) }
                 sendNow(HandshakeFrame.ready.encoded())
                 establish()
             }
@@ -173,7 +180,10 @@ final class MeshLink: ByteStreamHandler {
             // Another link may have been established since the proof. The dialler already considers this one to be up,
             // so it is too late for a refusal.
             if let why = mesh.objectionToProven(self) { return reset(why) }
+            if let why = witness?.objection(toOwn: knownMark, knownBy: name) { return reset(why) }
             establish()
+        case (_, .mark(let mark)) where witness != nil && state == (role == .dialler ? .awaitingProof : .awaitingReady):
+            knownMark = mark
         default: refuse("a handshake message out of order")
         }
     }
@@ -301,6 +311,13 @@ final class MeshLink: ByteStreamHandler {
         return true
     }
 
+    /// Queues this node's mark, if the peer understands it.
+    func send(mark: [UInt8]) {
+        guard state == .established, witness != nil else { return }
+        MarkFrame.encode(mark, into: &output)
+        list()
+    }
+
     private func sendBulk(_ message: PeerMessage) -> Bool {
         var frame = ByteWriter()
         message.encode(into: &frame)
@@ -420,6 +437,9 @@ final class MeshLink: ByteStreamHandler {
                 if tls == nil { mesh.count(self) { $0.bytesIn += UInt64(size) } }
                 if isHandshake {
                     take(try HandshakeFrame(decoding: frame, version: mesh.identity.protocolVersion), frame)
+                } else if frame[PeerFrame.prefixBytes] == MarkFrame.tag, let witness {
+                    let mark = frame[(PeerFrame.prefixBytes + 1)...].prefix(MarkFrame.limit)
+                    witness.hear([UInt8](mark), from: node)
                 } else {
                     let message = try PeerMessage(
                         decoding: UnsafeRawBufferPointer(rebasing: frame[PeerFrame.prefixBytes...])

@@ -11,6 +11,7 @@ protocol LogBackend: AnyObject, Sendable {
     var hasUnnotedDurable: Bool { get }
     var holdsDropped: Bool { get }
     var statistics: LogStatistics { get }
+    var progress: (written: UInt64, durable: UInt64) { get }
 
     func hasRoom(bytes: Int, items: Int) -> Bool
     func stage(_ items: [LogItem]) throws(StorageError)
@@ -32,6 +33,7 @@ protocol LogBackend: AnyObject, Sendable {
     func endSnapshot(_ file: SnapshotFile, _ outcome: Result<Void, DiskError>) throws(StorageError)
     func newestSnapshot(group: GroupID) throws(StorageError) -> (descriptor: SnapshotDescriptor, state: [UInt8])?
     func writeMeta(_ name: String, _ content: [UInt8]) throws(StorageError)
+    func writeNote(_ name: String, _ content: [UInt8], creating: Bool) throws(StorageError)
     func backup(to target: String) throws(StorageError)
     var hasSealedEntries: Bool { get }
     func checkpoint(to folder: String) throws(StorageError) -> Checkpoint

@@ -1,0 +1,58 @@
+import Primitives
+
+/// The last `DiskMark` of each other node, and when they have to be saved.
+package struct PeerMarks: Sendable {
+    /// The node that was heard last comes last.
+    private var rows: [(node: NodeID, mark: DiskMark)] = []
+    private var isChanged = false
+    private var nextSave = Instant.zero
+
+    /// Beyond that, the nodes that have been silent for the longest time are forgotten.
+    private static let nodesMax = 1024
+    /// Images of two machines that are further apart than this and `DiskMark.interval` show that one is older.
+    package static let saveInterval = Interval.seconds(1)
+    private static let format: UInt8 = 1
+
+    package init() {}
+
+    package subscript(node: NodeID) -> DiskMark? { rows.first { $0.node == node }?.mark }
+
+    /// A lower mark replaces a higher one, too: a node only tells its own after it has been told the one that is kept
+    /// here.
+    package mutating func hear(_ mark: DiskMark, from node: NodeID) {
+        guard self[node] != mark else { return }
+        rows.removeAll { $0.node == node }
+        rows.append((node, mark))
+        if rows.count > PeerMarks.nodesMax { rows.removeFirst() }
+        isChanged = true
+    }
+
+    /// Returns the bytes to save if there is news and they are due. An idle cluster writes nothing.
+    ///
+    /// - Parameter now: nil if the node stops, and cannot wait.
+    package mutating func takeUnsaved(at now: Instant?) -> [UInt8]? {
+        guard isChanged, now ?? nextSave >= nextSave else { return nil }
+        isChanged = false
+        if let now { nextSave = now + PeerMarks.saveInterval }
+        var writer = ByteWriter()
+        writer.write(PeerMarks.format)
+        writer.writeVarint(UInt64(rows.count))
+        for row in rows {
+            writer.write(row.node.rawValue)
+            row.mark.encode(into: &writer)
+        }
+        return writer.bytes
+    }
+
+    /// Unreadable bytes give no marks: the other members have their own, and each node tells its mark again.
+    package init(decoding bytes: [UInt8]) {
+        let read = try? bytes.withUnsafeBytes { raw -> [(node: NodeID, mark: DiskMark)] in
+            var reader = ByteReader(raw)
+            guard try reader.readByte() == PeerMarks.format else { return [] }
+            return try (0..<reader.readCount(limit: PeerMarks.nodesMax, "marks")).map { _ in
+                (node: NodeID(try reader.read(UInt64.self)), mark: try DiskMark(from: &reader))
+            }
+        }
+        rows = read ?? []
+    }
+}
