@@ -95,8 +95,11 @@ package struct StatusReport: Codable, Sendable {
         package var reason: String
         /// The number of copies that are missing or not up to date. Nil below feature level 3, and in Redis mode.
         package var missingCopies: Int?
+        /// Copies differ, or nodes run as different clusters. Only an operator can end that. Nil from older programs.
+        package var hasConflict: Bool?
 
-        package init(_ problems: [String], missingCopies: Int?) {
+        package init(_ problems: [String], missingCopies: Int?, hasConflict: Bool = false) {
+            self.hasConflict = hasConflict
             healthy = problems.isEmpty
             reason = problems.joined(separator: "; ")
             self.missingCopies = missingCopies

@@ -10,7 +10,11 @@ extension Broker {
         var isOver = true
         for replica in context.replicas.all where replica.raft.mayLackEnd {
             // The sync policy allows this loss, so a node that does not come back must not stop the others for ever.
-            if isPatienceOver, replica.raft.leader == nil { replica.raft.markRepaired() }
+            if isPatienceOver, replica.raft.leader == nil {
+                replica.raft.markRepaired()
+                // Whoever is elected with this vote cannot know that it was in doubt.
+                if let partition = replica.group.partition { takenInDoubt.append((partition, now)) }
+            }
             if replica.raft.endDoubtIfRepaired() { replica.mark() }
             if replica.raft.mayLackEnd { isOver = false }
         }

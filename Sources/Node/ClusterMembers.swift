@@ -1,6 +1,7 @@
 import Broker
 import Cluster
 import ClusterConfiguration
+import EventLoops
 import Locks
 import LogStorage
 import Logging
@@ -16,12 +17,15 @@ final class ClusterMembers: @unchecked Sendable {
         var list: MemberList
         /// The nodes that gossip knew at the last update.
         var seen: [Member] = []
+        var strangers = Strangers()
     }
 
     private let own: NodeID
     private let known: RankedLock<Known>
     /// The nodes in cluster.toml.
     private let listed: [ClusterConfiguration.Node]
+    /// The node was started with `--join`, so whoever its gossip finds is meant to be in its cluster.
+    private let hasSeeds: Bool
     /// Nil in standalone mode.
     private let mesh: NodeMesh?
     private let writer: LogWriter
@@ -48,6 +52,7 @@ final class ClusterMembers: @unchecked Sendable {
         own = storage.identity.node
         known = RankedLock(.registry, Known(list: list))
         listed = setup.configuration.nodes
+        hasSeeds = !setup.join.isEmpty
         self.mesh = mesh
         writer = storage.writer
         self.events = events
@@ -59,6 +64,8 @@ final class ClusterMembers: @unchecked Sendable {
 
     var list: MemberList { known.withLock { $0.list } }
     var seen: [Member] { known.withLock { $0.seen } }
+    /// The names of the nodes that should be in this cluster, and run as another one.
+    var strangers: [String] { known.withLock { $0.strangers.names } }
 
     /// True if this node is a member of the cluster.
     var hasThisNode: Bool { known.withLock { known in known.list.nodes.contains { $0.id == own } } }
@@ -130,6 +137,7 @@ final class ClusterMembers: @unchecked Sendable {
             return
         }
         let list = self.list
+        lookForStrangers(seen, list)
         // The mesh knows only one node of each name, and members come first.
         let returned = alive.filter { member in
             list.former.contains { $0.id == member.node } && !list.nodes.contains { $0.name == member.metadata.name }
@@ -137,6 +145,18 @@ final class ClusterMembers: @unchecked Sendable {
         guard returned != self.returned else { return }
         self.returned = returned
         setPeers(list)
+    }
+
+    private func lookForStrangers(_ seen: [Member], _ list: MemberList) {
+        var strangers = known.withLock { $0.strangers }
+        let before = strangers.names
+        strangers.see(seen, list, at: MonotonicClock.now()) { name in hasSeeds || listed.contains { $0.id == name } }
+        known.withLock { [strangers] in $0.strangers = strangers }
+        guard strangers.names != before, let problem = Strangers.problem(strangers.names, own: name(of: own)) else {
+            return
+        }
+        events.append(kind: "member", problem)
+        logger.error("\(problem)")
     }
 
     /// Updates the members' addresses from gossip, for the mesh and for this node's next start.

@@ -3,6 +3,7 @@ import Broker
 import ClusterConfiguration
 import EventLoops
 import Logging
+import NIOCore
 
 extension NodeService {
     /// Starts what serves the hubs of a node in cluster mode, or in standalone mode, which is a cluster of one node.
@@ -24,11 +25,14 @@ extension NodeService {
         // From here on, the node can be stopped in order.
         let stopRequest = await StopRequest(setup.logger)
         let events = EventLog()
+        if let notice = cluster.restoreNotice { events.append(kind: "recovery", notice) }
         // A node that was removed from the cluster stops.
         let members = ClusterMembers(cluster.members, setup, storage, mesh, events) { stopRequest.request() }
         let node = NodeRuntime(setup, storage, inboxes, mesh, members, events)
         let shards = try BrokerShards(on: loops, node, cluster, recovery)
         try await shards.start()
+        let first = loops[0]
+        try await first.loop.submit { storage.marks.begin(on: first, mesh) }.get()
         // Messages from other nodes are delivered only once there are brokers.
         let relay = try await mesh?.open(node, shards)
 

@@ -21,23 +21,49 @@ struct DirectoryRecord: Equatable, Sendable {
     var isClean = false
     /// The logs that may lack their ends, until all of them have caught up with their leaders.
     var doubt = LogDoubt.none
+    /// The directory is a copy or went back in time, and not all members have confirmed yet that no original runs.
+    var isUnconfirmed = false
 
-    /// The record for a start on `directory`, and whether the directory is a copy of the one that `former` describes.
+    /// The file by which an operator says that the directory was restored.
+    static let restoredFile = "RESTORED"
+
+    /// The record for a start on `directory`, and what shows that it is not the one that `former` describes.
     ///
     /// - Parameter lax: the logs that are not always synced before they are acknowledged.
     static func begin(
         _ directory: String,
         after former: DirectoryRecord?,
         lax: LogDoubt
-    ) -> (record: DirectoryRecord, isCopy: Bool) {
+    ) -> (record: DirectoryRecord, sign: String?) {
         let (lock, boot) = (FileBirth(directory + "/LOCK") ?? FileBirth(), FileBirth.bootID())
-        guard var record = former else { return (DirectoryRecord(lock: lock, boot: boot), false) }
-        let isCopy = lock.isOther(than: record.lock)
+        guard var record = former else { return (DirectoryRecord(lock: lock, boot: boot), nil) }
+        var sign: String?
+        if lock.isOther(than: record.lock) {
+            sign = "it is a copy"
+        } else if DirectorySeal(directory).isBroken {
+            sign = "its files were written over"
+        } else if FileBirth("\(directory)/\(restoredFile)") != nil {
+            sign = "the file \(restoredFile) says so"
+        } else if record.isUnconfirmed {
+            sign = "an earlier start has found that"
+        }
         if !record.isClean, record.boot != boot { record.doubt = max(record.doubt, lax) }
-        if isCopy { record.doubt = .all }
+        if sign != nil { record.distrust() }
         record.boot = boot
         record.isClean = false
-        return (record, isCopy)
+        return (record, sign)
+    }
+
+    /// The directory may lack what the node has acknowledged.
+    mutating func distrust() {
+        doubt = .all
+        isUnconfirmed = true
+    }
+
+    /// What the directory holds is the original from now on. Removes the signs that it is not.
+    static func removeSigns(in directory: String) {
+        unlink("\(directory)/\(restoredFile)")
+        DirectorySeal(directory).reset()
     }
 
     static func load<D: Disk>(from store: LogStore<D>) throws -> DirectoryRecord? {
@@ -55,7 +81,8 @@ struct DirectoryRecord: Equatable, Sendable {
                 var record = DirectoryRecord(lock: lock, boot: try reader.readBytes(limit: 64, "boot id"))
                 record.cluster = high | low == 0 ? nil : ClusterID(high: high, low: low)
                 record.founded = founded
-                record.isClean = try reader.readByte() != 0
+                let flags = try reader.readByte()
+                (record.isClean, record.isUnconfirmed) = (flags & 1 != 0, flags & 2 != 0)
                 record.doubt = LogDoubt(rawValue: try reader.readByte()) ?? .all
                 try reader.expectEnd()
                 return record
@@ -74,7 +101,7 @@ struct DirectoryRecord: Equatable, Sendable {
         writer.write(lock.inode)
         writer.write(lock.time)
         writer.writeBytes(boot)
-        writer.write(UInt8(isClean ? 1 : 0))
+        writer.write(UInt8(isClean ? 1 : 0) | (isUnconfirmed ? 2 : 0))
         writer.write(doubt.rawValue)
         return writer.bytes
     }
@@ -94,7 +121,8 @@ struct FileBirth: Equatable, Sendable {
     /// Returns nil if there is no such file.
     init?(_ path: String) {
         self.init()
-        guard vencejo_file_birth(path, &inode, &time) == 0 else { return nil }
+        var modified: Int64 = 0
+        guard vencejo_file_birth(path, &inode, &time, &modified) == 0 else { return nil }
     }
 
     /// True if the two are certainly different files. Some network file systems keep no time and renumber their files,

@@ -69,7 +69,7 @@ final class DiskWatch: Sendable {
         return worst
     }
 
-    /// The data directory was deleted, replaced or unmounted under the running node, or became read-only.
+    /// The data directory was deleted, replaced, restored or unmounted under the running node, or became read-only.
     var isGone: Bool { hasGone.load(ordering: .relaxed) }
 
     private func lookForDirectory(_ now: Instant) {
@@ -80,6 +80,8 @@ final class DiskWatch: Sendable {
             reason = "was deleted or unmounted"
         } else if found?.isOther(than: lock) == true {
             reason = "was replaced by another one"
+        } else if DirectorySeal(directory).isBroken {
+            reason = "was written over with other files"
         } else if access(directory, W_OK) != 0, errno == EROFS {
             reason = "is read-only"
         } else {

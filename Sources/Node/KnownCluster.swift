@@ -13,14 +13,18 @@ struct KnownCluster: Sendable {
     /// The first voters of the control group.
     let voters: [NodeID]
     let isJoining: Bool
+    /// What the node has found out about a directory that was copied or restored, for its operators.
+    let restoreNotice: String?
 
     /// Returns the cluster that the node remembers, or founds a new one. Waits for the nodes that have to be met first
     /// (`ClusterSearch`).
     static func find(_ setup: NodeSetup, _ storage: NodeStorage, _ mesh: NodeMesh?) async throws -> KnownCluster {
         let listed = setup.configuration.members(asSeenBy: setup.own)
         var (formation, members) = (storage.formation, storage.members)
-        let founders = try await mesh?.search(setup, isCopy: storage.isCopy)
-        if storage.isCopy { storage.directory.adopt() }
+        if let sign = storage.signOfRestore { setup.logger.warning("\(restored(storage, sign))") }
+        let (founders, loss) = try await mesh?.search(setup, storage) ?? (nil, nil)
+        if loss != nil { try await storage.distrust() }
+        storage.directory.adopt()
         if members == nil, setup.join.isEmpty {
             let formed = Formation(founders ?? [setup.own.id: storage.identity.node], order: listed.map(\.id))
             let list = MemberList(nodes: self.founders(formed, nil, listed))
@@ -35,9 +39,23 @@ struct KnownCluster: Sendable {
                 ClusterNode(setup.own, storage.identity.node)
             ],
             voters: (formation?.expected ?? []).prefix(Broker.controlVotersMax).compactMap { formation?.members[$0] },
-            isJoining: formation == nil
+            isJoining: formation == nil,
+            restoreNotice: (storage.signOfRestore ?? loss).map { restored(storage, $0) }
         )
     }
+
+    static func restored(_ storage: NodeStorage, _ sign: String) -> String {
+        let holes = storage.hasLostRecords ? mixed : ""
+        return
+            "\(storage.directory.path) was restored or moved (\(sign)), and may lack what this node has acknowledged. The "
+            + "node catches up before its votes count. Start all other members; if one is lost for good, see "
+            + "`vencejo recover`\(holes)"
+    }
+
+    /// If all nodes have such logs, none can lead, and the operator has to know why.
+    private static let mixed =
+        ". Its log has holes, so it needs a node with a whole one. If an image was copied over newer files, stop the "
+        + "node, empty the directory and restore it again"
 
     /// The nodes that formed the cluster. A node that is no longer in the file is described by what was last known
     /// about it.
@@ -64,7 +82,7 @@ extension ClusterSearch {
             let others = members.nodes.filter { $0.id != own }
             situation = .member(
                 others: Dictionary(uniqueKeysWithValues: others.map { ($0.id, $0.name) }),
-                isCopy: storage.isCopy,
+                isCopy: storage.signOfRestore != nil,
                 isAlone: others.isEmpty && listed.count > 1
             )
         }
@@ -74,6 +92,7 @@ extension ClusterSearch {
             own: setup.own.id,
             node: own,
             cluster: storage.directory.record.cluster,
+            hasRebooted: storage.hasRebooted,
             now: now
         )
     }

@@ -1,10 +1,13 @@
 import Broker
 import Cluster
 import EventLoops
+import LogStorage
+import Logging
+import PeerProtocol
 import Primitives
 
 /// Receives the mesh's events before there are brokers: gives `ClusterSearch` the nodes that are met, and tracks which
-/// links are up.
+/// links are up. As long as the node runs, it decides who gets a link.
 ///
 /// Confined to shard 0's loop.
 final class Lobby: @unchecked Sendable {
@@ -20,10 +23,22 @@ final class Lobby: @unchecked Sendable {
     private var own: Introduction
     /// Its name.
     private let name: String
+    /// The search has ended, and the brokers are made from what it has found.
+    private var hasEntered = false
+    /// Why the process is about to end.
+    private var farewell: String?
+    /// What peers only say once on each link, until there are brokers to hear it.
+    private var kept: [(node: NodeID, message: PeerMessage)] = []
+    private let storage: NodeStorage
+    private let logger: Logger
 
-    init(search: ClusterSearch, members: MemberList?, name: String) {
+    private static let keptMax = 1024
+
+    init(search: ClusterSearch, _ storage: NodeStorage, name: String, _ logger: Logger) {
         self.search = search
-        self.members = members
+        self.storage = storage
+        self.logger = logger
+        members = storage.members
         own = search.introduction
         self.name = name
     }
@@ -51,19 +66,69 @@ final class Lobby: @unchecked Sendable {
             search.meet(name, node, introductions[node] ?? Introduction(standing: .unknown))
         case .down(let node, _, _):
             linked.removeAll { $0.0 == node }
+            kept.removeAll { $0.node == node }
             search.part(from: node)
         case .refused(_, let reason, let isStranger):
-            if !isStranger, router == nil { search.refused(reason, at: MonotonicClock.now()) }
-        default: break
+            if isStranger { break }
+            if !hasEntered {
+                search.refused(reason, at: MonotonicClock.now())
+            } else if reason.hasPrefix("refused by the peer: \(DuplicateCheck.wentBack)") {
+                endInDoubt(reason)
+            }
+        case .message(let node, let message): if router == nil { keep(message, from: node) }
         }
         router?.receive(event)
     }
 
-    func step() -> ClusterSearch.Step { search.step(at: MonotonicClock.now()) }
+    private func keep(_ message: PeerMessage, from node: NodeID) {
+        switch message {
+        case .copies, .standing:
+            if kept.count == Lobby.keptMax { kept.removeFirst() }
+            kept.append((node, message))
+        default: break
+        }
+    }
+
+    /// Returns what the node does next, and the search that says so.
+    func step() -> (ClusterSearch.Step, ClusterSearch) {
+        let step = search.step(at: MonotonicClock.now())
+        if case .wait = step {} else { hasEntered = true }
+        return (step, search)
+    }
 
     /// From now on, the brokers get the mesh's events, starting with the links that are up.
     func open(_ router: MeshRouter) {
         self.router = router
         for (node, name) in linked { router.receive(.up(node, name: name)) }
+        for (node, message) in kept { router.receive(.message(from: node, message)) }
+        kept = []
+    }
+}
+
+extension Lobby: MeshWitness {
+    func hear(_ mark: [UInt8], from node: NodeID) {
+        if let mark = DiskMark(decoding: mark) { storage.marks.hear(mark, from: node) }
+    }
+
+    func mark(of node: NodeID) -> [UInt8] { storage.marks.mark(of: node)?.encoded ?? [] }
+
+    func objection(toOwn mark: [UInt8], knownBy peer: String) -> String? {
+        // Below feature level 3, replicas cannot be in doubt.
+        guard farewell == nil, storage.members?.featureLevel ?? 1 >= 3,
+            let lack = DiskMark(decoding: mark).flatMap(storage.marks.compare)
+        else { return farewell }
+        let reason = "\(peer) knows that the disk of \(name) went back in time: \(lack)"
+        if hasEntered, search.loss == nil { endInDoubt(reason) } else { search.wentBack(reason) }
+        return farewell
+    }
+
+    /// The brokers have begun as if the logs were complete. Nothing that they say reaches the peer that knows better,
+    /// and the next start is in doubt.
+    private func endInDoubt(_ reason: String) {
+        guard farewell == nil else { return }
+        farewell = reason
+        storage.directory.distrust { [logger] _ in
+            logger.endProcess("\(reason). Start the node again: it catches up with the others before it takes part")
+        }
     }
 }

@@ -9,7 +9,6 @@ import Primitives
 final class MeshRouter: Sendable {
     private let runtimes: [ShardRuntime]
     private let relay: AdminRelay
-    private let storage: NodeStorage
     private let events: EventLog
     private let logger: Logger
     private let started = MonotonicClock.now()
@@ -22,7 +21,6 @@ final class MeshRouter: Sendable {
     init(_ node: NodeRuntime, _ shards: BrokerShards, _ relay: AdminRelay) {
         runtimes = shards.runtimes
         self.relay = relay
-        storage = node.storage
         events = node.events
         logger = node.logger
     }
@@ -43,7 +41,6 @@ final class MeshRouter: Sendable {
             logger.warning("mesh connection refused", metadata: ["address": "\(address)", "reason": "\(reason)"])
             guard !isStranger else { return }
             if reason.contains(MemberList.givenUp) { givenUp(address, reason) }
-            if reason.hasPrefix("refused by the peer: \(DuplicateCheck.wentBack)") { wentBack(reason) }
         }
     }
 
@@ -58,16 +55,6 @@ final class MeshRouter: Sendable {
             for runtime in runtimes { runtime.deliver(.heard(node)) }
         } else {
             runtimes[0].deliver(.peer(node, message))
-        }
-    }
-
-    /// This node has started more often than its disk says: the disk was restored, block by block. Its next start knows
-    /// that the logs may lack what was acknowledged since then.
-    private func wentBack(_ reason: String) {
-        let last = reason.split(separator: " ").last.flatMap { UInt64($0) } ?? 0
-        let logger = logger
-        storage.distrust(startsAfter: last) {
-            logger.endProcess("\(reason). Start the node again: it catches up with the others before it takes part")
         }
     }
 

@@ -23,10 +23,14 @@ final class NodeDirectory: Sendable {
 
     var record: DirectoryRecord { state.withLock { $0 } }
 
-    /// All members know that the node runs on this copy. From now on, it is the original.
+    /// The node takes part. If the directory is a copy, all members know that, and it is the original from now on.
     func adopt() {
-        guard let lock = FileBirth(path + "/LOCK") else { return }
-        change { $0.lock = lock }
+        DirectoryRecord.removeSigns(in: path)
+        let lock = FileBirth(path + "/LOCK")
+        change {
+            $0.lock = lock ?? $0.lock
+            $0.isUnconfirmed = false
+        }
     }
 
     /// The cluster that the directory belongs to. Returns whether that is news.
@@ -52,8 +56,14 @@ final class NodeDirectory: Sendable {
     /// All logs have caught up with their leaders.
     func endDoubt() { change { $0.doubt = .none } }
 
-    /// The next start may not trust the ends of the logs.
-    func distrust() { change { $0.doubt = .all } }
+    /// The disk went back in time. Neither this start nor the next may trust the ends of the logs.
+    func distrust(then done: @escaping LogWriter.Completion<Void>) {
+        let record = state.withLock { record in
+            record.distrust()
+            return record
+        }
+        writer.writeMeta(DirectoryRecord.file, record.encoded, completion: done)
+    }
 
     private func change(_ body: (inout DirectoryRecord) -> Void) {
         let (before, after) = state.withLock { record in

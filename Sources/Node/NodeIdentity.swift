@@ -1,3 +1,4 @@
+import Broker
 import Glibc
 import LogStorage
 import NIOCore
@@ -45,18 +46,18 @@ package struct NodeIdentity: Sendable, Equatable {
 enum Incarnation {
     static let file = "incarnation"
 
-    static func next<D: Disk>(in store: LogStore<D>) throws -> UInt64 {
+    static func next<D: Disk>(in store: LogStore<D>, _ history: StartHistory) throws -> UInt64 {
         var last: UInt64 = 0
         if let bytes = try store.readMeta(file) {
             guard bytes.count == 8 else { throw NodeError.damagedMeta(file) }
             last = bytes.reduce(0) { $0 << 8 | UInt64($1) }
         }
-        let next = last + 1
+        let next = history.number(after: last)
         try store.writeMeta(file, encode(next))
         return next
     }
 
-    static func encode(_ number: UInt64) -> [UInt8] {
+    private static func encode(_ number: UInt64) -> [UInt8] {
         (0..<8).map { UInt8(truncatingIfNeeded: number >> UInt64(56 - 8 * $0)) }
     }
 }
@@ -126,6 +127,10 @@ package enum NodeError: Error, CustomStringConvertible {
     case emptyDirectory(String, cluster: String)
     /// The directory belongs to another cluster than the one that the file names.
     case otherCluster(String, cluster: String, wanted: String)
+    /// The node is to join a cluster, and the directory has data of a cluster of this node alone.
+    case ownCluster(String)
+    /// The node is to run alone, and the directory belongs to a cluster with these other members.
+    case notAlone(String, others: [String])
     /// The data directory has part of a backup.
     case unfinishedRestore(String)
     case featureLevel(cluster: UInt16, program: UInt16)
@@ -168,6 +173,14 @@ package enum NodeError: Error, CustomStringConvertible {
                 + "all nodes have lost their data, use `vencejo restore`; to found a new cluster, remove cluster.id"
         case .otherCluster(let directory, let cluster, let wanted):
             "\(directory) belongs to cluster \(cluster), and cluster.id says \(wanted): correct data_dir or cluster.id"
+        case .ownCluster(let directory):
+            "\(directory) belongs to another cluster, which this node has founded alone, and has data: --join cannot "
+                + "merge two clusters. To keep the data, start the node without --join and let the others join it; "
+                + "if they are no longer needed, remove the directory"
+        case .notAlone(let directory, let others):
+            "\(directory) belongs to a cluster with \(others.joined(separator: ", ")), and has no majority in "
+                + "standalone mode. Set cluster.mode = \"cluster\", or give the node another data_dir; if the other "
+                + "nodes are lost for good, use `vencejo recover`"
         case .unfinishedRestore(let directory):
             "\(directory) has part of a backup, because `vencejo restore` was interrupted: wipe it and restore again"
         case .featureLevel(let cluster, let program):

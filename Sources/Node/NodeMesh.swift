@@ -6,7 +6,6 @@ import Logging
 import NIOCore
 import PeerProtocol
 import Primitives
-import SystemOpenSSL
 
 /// A node's side of the mesh: its links to other nodes, and the lobby in which a new cluster forms.
 struct NodeMesh: Sendable {
@@ -25,14 +24,14 @@ struct NodeMesh: Sendable {
     ) async throws -> NodeMesh {
         let (configuration, own) = (setup.configuration, setup.own)
         let search = ClusterSearch(setup, storage, now: MonotonicClock.now())
-        let lobby = Lobby(search: search, members: storage.members, name: own.id)
+        let lobby = Lobby(search: search, storage, name: own.id, setup.logger)
         let links = Mesh(
             shard: shard,
             identity: MeshIdentity(
                 clusterName: configuration.cluster.name,
                 name: own.id,
                 node: storage.identity.node,
-                incarnation: storage.incarnation << 32 | (try SecureRandom.number()) >> 32,
+                incarnation: storage.marks.incarnation,
                 secret: Array(configuration.cluster.secret.text.utf8),
                 features: search.introduction.bits
             ),
@@ -47,6 +46,7 @@ struct NodeMesh: Sendable {
             ),
             logger: setup.logger,
             admit: { lobby.refusal($0) },
+            witness: lobby,
             onEvent: { lobby.receive($0) }
         )
         do {
@@ -76,13 +76,20 @@ struct NodeMesh: Sendable {
     }
 
     /// Waits until the node may take part. Returns the founders of a new cluster, or nil if the node goes on with what
-    /// its directory says.
-    func search(_ setup: NodeSetup, isCopy: Bool) async throws -> [String: NodeID]? {
-        var (told, toldAt) = ([String](), Instant.zero)
+    /// its directory says; and what others know that its disk has lost.
+    func search(_ setup: NodeSetup, _ storage: NodeStorage) async throws -> (founders: [String: NodeID]?, loss: String?)
+    {
+        var (told, toldAt, hasLoss) = ([String](), Instant.zero, false)
         while true {
-            switch try await loop.submit({ [lobby] in lobby.step() }).get() {
-            case .enter: return nil
-            case .found(let founders): return founders
+            let (step, search) = try await loop.submit({ [lobby] in lobby.step() }).get()
+            if let loss = search.loss, !hasLoss {
+                (told, hasLoss) = ([], true)
+                setup.logger.warning("\(KnownCluster.restored(storage, loss))")
+                await introduce(search.introduction)
+            }
+            switch step {
+            case .enter: return (nil, search.loss)
+            case .found(let founders): return (founders, nil)
             case .refuse(let reason):
                 throw NodeError.refused(reason, directory: NodeDirectory.absolute(setup.own.dataDirectory))
             case .wait(let names):
@@ -90,7 +97,7 @@ struct NodeMesh: Sendable {
                 if names != told || now - toldAt > .seconds(10) {
                     (told, toldAt) = (names, now)
                     setup.logger.notice(
-                        "\(isCopy ? NodeMesh.copied : NodeMesh.forming)",
+                        "\(NodeMesh.reasonToWait(search.introduction.standing))",
                         metadata: ["waiting.for": "\(names.joined(separator: ", "))"]
                     )
                 }
@@ -99,10 +106,15 @@ struct NodeMesh: Sendable {
         }
     }
 
-    private static let forming = "a new cluster forms when all its nodes have met"
-    private static let copied =
-        "the data directory is a copy, or was restored: the node takes part when all members have confirmed that its "
-        + "original does not run. If a member is lost for good, see `vencejo recover`"
+    private static func reasonToWait(_ standing: Introduction.Standing) -> String {
+        switch standing {
+        case .copy:
+            "the data directory is a copy, or was restored: the node takes part when all members have confirmed that "
+                + "its original does not run. If a member is lost for good, see `vencejo recover`"
+        case .member: "the node waits a moment for what the others know about it"
+        case .founding, .joining, .unknown: "a new cluster forms when all its nodes have met"
+        }
+    }
 
     /// Changes what this node says about itself to others.
     func introduce(_ introduction: Introduction) async {

@@ -99,7 +99,10 @@ package struct NodeRecovery {
         record.lock = FileBirth(directory + "/LOCK") ?? record.lock
         record.doubt = .none
         record.isClean = true
+        record.isUnconfirmed = false
         try store.writeMeta(DirectoryRecord.file, record.encoded)
+        try NodeMarks.forgetPeers(in: store)
+        DirectoryRecord.removeSigns(in: directory)
     }
 
     package func close() throws { try store.close() }

@@ -108,9 +108,9 @@ package struct NodeReport: NodeReporting {
     }
 
     /// What is wrong with the whole cluster, which is no reason to send clients to another node.
-    private static func health(_ shards: [BrokerStatus]) -> StatusReport.Health {
+    private static func health(_ shards: [BrokerStatus], strangers: String?) -> StatusReport.Health {
         let missing = shards.missingCopies
-        var problems: [String] = []
+        var problems = strangers.map { [$0] } ?? []
         if shards.contains(where: { $0.placementEpoch == 0 }) { problems.append(unplaced) }
         if let ownerless = ownerless(shards) { problems.append(ownerless) }
         let full = shards.flatMap(\.partitions).count(where: \.lacksRoom)
@@ -120,7 +120,11 @@ package struct NodeReport: NodeReporting {
             problems.append("the copies of \(differing.map(\.description).joined(separator: ", ")) differ")
         }
         if let missing, missing > 0 { problems.append("\(missing) \(missing == 1 ? "copy" : "copies") to go") }
-        return StatusReport.Health(problems, missingCopies: missing)
+        return StatusReport.Health(
+            problems,
+            missingCopies: missing,
+            hasConflict: strangers != nil || !differing.isEmpty
+        )
     }
 
     // MARK: Status
@@ -202,7 +206,10 @@ package struct NodeReport: NodeReporting {
                 + node.setup.expiryWarnings
         )
         report.clusterID = node.storage.directory.record.cluster?.description
-        report.health = NodeReport.health(reports.map(\.broker))
+        report.health = NodeReport.health(
+            reports.map(\.broker),
+            strangers: Strangers.problem(node.members.strangers, own: node.name)
+        )
         report.load = NodeReport.load(reports.map(\.broker), configuration)
         report.roomBytes = partitions.sum(\.roomBytes)
         if let redis {

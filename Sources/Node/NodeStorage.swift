@@ -27,9 +27,12 @@ struct NodeStorage: Sendable {
     /// True if the disk has lost records, and it is unknown which groups they belonged to. A group that is missing on
     /// the disk may then have been there.
     let hasLostRecords: Bool
-    /// The directory belongs to a cluster, and is a copy of the one that the node ran on before.
-    let isCopy: Bool
+    /// What shows that the directory is a copy, or was restored. Nil if nothing on this machine does.
+    let signOfRestore: String?
+    /// The machine was started since the node last ran.
+    let hasRebooted: Bool
     let directory: NodeDirectory
+    let marks: NodeMarks
 
     /// Opens the data directory, and returns the recovered state of each replica. `onFlush` is called on the log's
     /// thread with the entries that have been moved to segments.
@@ -80,15 +83,15 @@ struct NodeStorage: Sendable {
         let logger = setup.logger
         let identity = try NodeIdentity.load(from: store)
         self.identity = identity
-        incarnation = try Incarnation.next(in: store)
         members = try MemberList.load(from: store, own: name, node: identity.node)
         try members?.checkFeatureLevel()
         hasLostRecords = try NodeStorage.hasLostRecords(recovery, store, hasRunBefore: members != nil, logger)
         formation = try Formation.load(from: store, own: name, node: identity.node)
         if let members, !members.nodes.contains(where: { $0.id == identity.node }) { throw NodeError.left(name) }
         let former = members == nil ? nil : try DirectoryRecord.load(from: store)
-        let (record, isCopy) = DirectoryRecord.begin(setup.own.dataDirectory, after: former, lax: setup.laxLogs)
-        self.isCopy = isCopy
+        let (record, sign) = DirectoryRecord.begin(setup.own.dataDirectory, after: former, lax: setup.laxLogs)
+        signOfRestore = sign
+        hasRebooted = former.map { $0.boot != record.boot } ?? false
         let path = NodeDirectory.absolute(setup.own.dataDirectory)
         if let wanted = ClusterID(setup.configuration.cluster.id), setup.configuration.mode == .cluster {
             if members == nil, setup.join.isEmpty { throw NodeError.emptyDirectory(path, cluster: "\(wanted)") }
@@ -96,12 +99,37 @@ struct NodeStorage: Sendable {
                 throw NodeError.otherCluster(path, cluster: "\(cluster)", wanted: "\(wanted)")
             }
         }
+        if let members { try NodeStorage.checkMode(setup, members, formation, path) }
         try store.writeMeta(DirectoryRecord.file, record.encoded)
+        let start = try NodeMarks.Start(
+            in: store,
+            recovery,
+            isDistrusted: record.doubt == .all,
+            random: SecureRandom.number()
+        )
+        incarnation = start.incarnation >> 32
         keyring = try store.readMeta(GossipKeyring.file)
         records = try NodeStorage.records(in: store)
         agreed = try NodeStorage.agreed(in: store)
         writer = LogWriter(store: store, onFlush: onFlush) { logger.endProcess("the log cannot go on: \($0)") }
         directory = NodeDirectory(record, setup.own.dataDirectory, writer, logger)
+        marks = NodeMarks(start, directory: path, writer, logger)
+    }
+
+    /// Throws if the directory's cluster is not the kind that the node was started for.
+    private static func checkMode(
+        _ setup: NodeSetup,
+        _ members: MemberList,
+        _ formation: Formation?,
+        _ path: String
+    ) throws(NodeError) {
+        let others = members.nodes.map(\.name).filter { $0 != setup.own.id }.sorted()
+        guard setup.configuration.mode == .cluster else {
+            if !others.isEmpty { throw .notAlone(path, others: others) }
+            return
+        }
+        // A node that has joined may keep its command line when the others are gone.
+        if !setup.join.isEmpty, others.isEmpty, formation?.members.count == 1 { throw .ownCluster(path) }
     }
 
     /// Returns whether the disk has ever lost records of unknown groups. The answer is saved and stays true, because a
@@ -144,14 +172,17 @@ struct NodeStorage: Sendable {
         }
     }
 
-    /// The disk went back in time. The next start is numbered higher than `last`, and does not trust the logs.
-    func distrust(startsAfter last: UInt64, then done: @escaping @Sendable () -> Void) {
-        directory.distrust()
-        writer.writeMeta(Incarnation.file, Incarnation.encode(max(last, incarnation))) { _ in done() }
+    /// The disk went back in time, and there are no brokers yet. They will begin in doubt.
+    func distrust() async throws {
+        try await withCheckedThrowingContinuation { (continuation: CheckedContinuation<Void, any Error>) in
+            directory.distrust { continuation.resume(with: $0) }
+        }
+        marks.distrust()
     }
 
     /// Syncs the log and releases the data directory.
     func stop() async {
+        marks.save(at: nil)
         await directory.leaveClean()
         writer.stop()
     }

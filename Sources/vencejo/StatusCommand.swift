@@ -10,8 +10,8 @@ struct StatusCommand: AsyncParsableCommand {
         abstract: "Ask every node how the cluster is.",
         discussion: """
             Works on every machine where one node answers: it asks the others. Exit code 0 when all members of the \
-            cluster answer and every partition has all of its copies, so that a node may be stopped or replaced; 1 \
-            otherwise.
+            cluster answer and every partition has all of its copies, and equal ones, so that a node may be stopped \
+            or replaced; 1 otherwise.
             """
     )
 
@@ -72,6 +72,14 @@ struct StatusCommand: AsyncParsableCommand {
             Output.line("\nThe cluster is not whole: \(health.reason)")
             if health.missingCopies ?? 0 > 0 { Output.line("Do not stop or replace another node until it is.") }
         }
+        let clusters = ClusterSurvey.clusters(reports)
+        if clusters.count > 1 {
+            Output.line("\nThese nodes are \(clusters.count) different clusters:")
+            for id in clusters {
+                Output.line("  \(id): \(reports.filter { $0.clusterID == id }.map(\.node).joined(separator: ", "))")
+            }
+            Output.line("Keep one. Stop the other nodes, remove their data directories, and start them with --join.")
+        }
         for node in configuration.nodes where !answers.contains(where: { $0.node.id == node.id }) {
             Output.line("\n\(node.id) is in \(configuration.path), and not in the cluster")
         }
@@ -126,13 +134,16 @@ struct ClusterSurvey {
         }
     }
 
-    /// True if every member answers, and none knows of a missing copy. Nodes below feature level 3 cannot know, so
-    /// there all members have to be ready.
+    /// True if every member answers, and none knows of a copy that is missing or differs. Nodes below feature level 3
+    /// cannot know, so there all members have to be ready.
     ///
     /// A node of feature level 1 answers on its own machine only. During an upgrade from there, it is enough that
     /// others see it up.
     static func isWhole(_ answers: [Answer]) -> Bool {
         let reports = answers.compactMap(\.report)
+        guard clusters(reports).count <= 1, !reports.contains(where: { $0.health?.hasConflict == true }) else {
+            return false
+        }
         let isUpgrade = !reports.isEmpty && reports.allSatisfy { $0.featureLevel == 1 }
         return answers.allSatisfy { answer in
             guard let report = answer.report else {
@@ -141,6 +152,11 @@ struct ClusterSurvey {
             }
             return report.health?.missingCopies.map { $0 == 0 } ?? report.ready
         }
+    }
+
+    /// The ids of the clusters that the nodes belong to, sorted. There should be one.
+    static func clusters(_ reports: [StatusReport]) -> [String] {
+        Set(reports.filter { $0.mode == "cluster" }.compactMap(\.clusterID)).sorted()
     }
 
     /// The cluster's condition as the node sees it that misses the most. Nodes learn of changes a moment apart.

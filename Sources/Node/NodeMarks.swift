@@ -1,0 +1,137 @@
+import Broker
+import Cluster
+import EventLoops
+import Locks
+import LogStorage
+import Logging
+import Primitives
+
+/// What lets a node notice that its disk went back in time, and lets it tell others that theirs did: its own starts,
+/// the marks of its peers, and the seal of its directory. May be used from any thread.
+final class NodeMarks: Sendable {
+    private struct State {
+        var history: StartHistory
+        var peers: PeerMarks
+        /// The last record that was written when the seal was made.
+        var sealed: UInt64 = 0
+        /// Requests that the log's keeper has not finished. No more are made meanwhile.
+        var pending = 0
+    }
+
+    /// What a start reads from its directory, and has noted there.
+    struct Start {
+        /// The upper half is the number of the start, and the lower half is random.
+        let incarnation: UInt64
+        fileprivate let history: StartHistory
+        fileprivate let peers: PeerMarks
+
+        /// - Parameter isDistrusted: the directory's record says that all logs may lack their ends.
+        init(in store: LogStore<PosixDisk>, _ recovery: Recovery, isDistrusted: Bool, random: UInt64) throws {
+            var history = try NodeMarks.history(in: store)
+            incarnation = try Incarnation.next(in: store, history) << 32 | random >> 32
+            // Opening the log has written one record, unless the disk is full.
+            let found = store.durableLSN - (recovery.report.isFull ? 0 : 1)
+            history.begin(DiskMark(incarnation: incarnation, record: found))
+            if isDistrusted { history.distrust() }
+            try store.writeMeta(NodeMarks.startsFile, history.encoded)
+            self.history = history
+            let saved = store.readNote(NodeMarks.peersFile)
+            if saved == nil { try NodeMarks.forgetPeers(in: store) }
+            peers = PeerMarks(decoding: saved ?? [])
+        }
+    }
+
+    private static let startsFile = "starts"
+    private static let peersFile = "marks"
+
+    let incarnation: UInt64
+    private let state: RankedLock<State>
+    private let seal: DirectorySeal
+    private let writer: LogWriter
+    private let logger: Logger
+
+    init(_ start: Start, directory: String, _ writer: LogWriter, _ logger: Logger) {
+        incarnation = start.incarnation
+        state = RankedLock(.registry, State(history: start.history, peers: start.peers))
+        seal = DirectorySeal(directory)
+        self.writer = writer
+        self.logger = logger
+    }
+
+    private static func history(in store: LogStore<PosixDisk>) throws -> StartHistory {
+        guard let bytes = try store.readMeta(startsFile) else { return StartHistory() }
+        do {
+            return try bytes.withUnsafeBytes { raw in
+                var reader = ByteReader(raw)
+                return try StartHistory(from: &reader)
+            }
+        } catch {
+            throw NodeError.damagedMeta(startsFile)
+        }
+    }
+
+    /// Begins without marks of peers. After `vencejo recover`, what the survivors have now is what counts.
+    static func forgetPeers(in store: LogStore<PosixDisk>) throws { try store.writeNote(peersFile, [], creating: true) }
+
+    // MARK: This node
+
+    var own: DiskMark { DiskMark(incarnation: incarnation, record: writer.progress.durable) }
+
+    /// See `StartHistory.compare`.
+    func compare(_ known: DiskMark) -> String? { changeHistory { $0.compare(known) } }
+
+    /// See `StartHistory.distrust`.
+    func distrust() { changeHistory { $0.distrust() } }
+
+    private func changeHistory<Outcome: Sendable>(_ body: (inout StartHistory) -> Outcome) -> Outcome {
+        let (outcome, changed) = state.withLock { state -> (Outcome, [UInt8]?) in
+            let before = state.history.encoded
+            let outcome = body(&state.history)
+            let after = state.history.encoded
+            return (outcome, after == before ? nil : after)
+        }
+        guard let changed else { return outcome }
+        writer.writeMeta(NodeMarks.startsFile, changed) { [logger] result in
+            guard case .failure(let error) = result else { return }
+            logger.error("the list of this node's starts was not saved", metadata: ["reason": "\(error)"])
+        }
+        return outcome
+    }
+
+    // MARK: Other nodes
+
+    func hear(_ mark: DiskMark, from node: NodeID) { state.withLock { $0.peers.hear(mark, from: node) } }
+
+    func mark(of node: NodeID) -> DiskMark? { state.withLock { $0.peers[node] } }
+
+    // MARK: Disk
+
+    /// Renews the seal if the log has grown, and saves the peers' marks if that is due. Failures are not reported: a
+    /// disk that is full or broken is noticed by the log.
+    ///
+    /// - Parameter now: nil if the node stops.
+    func save(at now: Instant?) {
+        let written = writer.progress.written
+        let (hasGrown, marks) = state.withLock { state -> (Bool, [UInt8]?) in
+            guard state.pending == 0 || now == nil else { return (false, nil) }
+            let (hasGrown, marks) = (written != state.sealed, state.peers.takeUnsaved(at: now))
+            state.sealed = written
+            state.pending += (hasGrown ? 1 : 0) + (marks == nil ? 0 : 1)
+            return (hasGrown, marks)
+        }
+        let done: LogWriter.Completion<Void> = { [self] _ in state.withLock { $0.pending -= 1 } }
+        if hasGrown { writer.runOnKeeper({ [seal] in seal.renew() }, completion: done) }
+        if let marks { writer.writeNote(NodeMarks.peersFile, marks, completion: done) }
+    }
+
+    /// From now on, the marks are saved and told to the peers. Called on shard 0's loop, once the node takes part.
+    func begin(on shard: Shard, _ mesh: NodeMesh?) {
+        var due = Instant.zero
+        shard.atEveryTick { [self] now, _ in
+            guard now >= due else { return }
+            due = now + DiskMark.interval
+            mesh?.links.tell(own.encoded)
+            save(at: now)
+        }
+    }
+}

@@ -1,0 +1,34 @@
+import Broker
+import Primitives
+import SWIM
+
+/// Finds nodes that should be in this cluster and run as another one. Example: two nodes were used alone, and could not
+/// reach each other when they were started with a common file. Their links are never made, but their gossip meets.
+struct Strangers: Sendable {
+    /// The nodes that gossip knows and that were members while this process ran. One that has left still drains.
+    private var known: Set<NodeID> = []
+    private var since: [NodeID: Instant] = [:]
+    /// Sorted.
+    private(set) var names: [String] = []
+
+    /// A new member may say that it is one before this node has heard so.
+    private static let patience = Interval.seconds(3)
+
+    /// - Parameter isExpected: whether this node was told that the node of that name is in its cluster.
+    mutating func see(_ seen: [Member], _ list: MemberList, at now: Instant, isExpected: (String) -> Bool) {
+        known = known.union(list.nodes.map(\.id) + list.former.map(\.id)).intersection(seen.map(\.node))
+        let strangers = seen.filter { member in
+            member.state.isLive && !member.metadata.isJoining && !known.contains(member.node)
+                && isExpected(member.metadata.name)
+        }
+        since = Dictionary(strangers.map { ($0.node, since[$0.node] ?? now) }) { first, _ in first }
+        names = strangers.filter { now - (since[$0.node] ?? now) >= Strangers.patience }.map(\.metadata.name).sorted()
+    }
+
+    /// What is wrong, and what to do. Nil if there are no such nodes.
+    static func problem(_ names: [String], own: String) -> String? {
+        guard !names.isEmpty else { return nil }
+        return "\(own) and \(names.joined(separator: ", ")) run as different clusters: stop the nodes whose data you "
+            + "do not need, remove their data directories, and start them with --join HOST:GOSSIP_PORT"
+    }
+}
