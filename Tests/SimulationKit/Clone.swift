@@ -1,5 +1,4 @@
 import Broker
-import DiskSimulation
 import PeerProtocol
 import Primitives
 
@@ -7,22 +6,20 @@ import Primitives
 /// `ClusterSearch` says so.
 final class Clone {
     let node: SimulatedNode
-    let disk: SimulatedDisk
-    let starts: UInt64
+    let image: DiskImage
     fileprivate let process: DuplicateCheck.Process
     fileprivate var search: ClusterSearch
     /// The lives of the nodes that have accepted it, by index.
     fileprivate var links: [Int: UInt32] = [:]
 
-    fileprivate init(of node: SimulatedNode, _ image: (disk: SimulatedDisk, starts: UInt64), _ search: ClusterSearch) {
+    fileprivate init(of node: SimulatedNode, _ image: DiskImage, _ search: ClusterSearch) {
         self.node = node
-        disk = image.disk
-        starts = image.starts + 1
+        self.image = image
         self.search = search
         process = DuplicateCheck.Process(
             name: node.name,
             node: node.id,
-            incarnation: starts << 32 | 0xffff_ffff,
+            incarnation: image.history.number(after: image.starts) << 32 | 0xffff_ffff,
             isAsking: search.introduction.isAsking
         )
     }
@@ -34,8 +31,9 @@ extension Simulation {
     func copyDisk() {
         let node = nodes[fragileNode]
         guard let image = node.image else { return takeImage(of: node) }
-        guard clone == nil, let control = latestControl, control.featureLevel >= 3 else { return }
+        guard clone == nil, let control = latestControl, control.featureLevel >= 3, mayGoBack(node) else { return }
         node.image = nil
+        node.wasCloned = true
         let others = control.members.filter { $0.id != node.id }
         let search = ClusterSearch(
             .member(
@@ -102,20 +100,13 @@ extension Simulation {
         self.clone = nil
         // Without links, the original can do nothing any more.
         crash(node, .kill)
-        node.disk.restore(clone.disk)
-        node.starts = clone.starts
+        node.restore(clone.image)
+        node.starts = clone.process.incarnation >> 32
         node.image = nil
-        node.wasTampered = true
-        doubt(node)
+        node.doubt()
         sometimes.note(.copyTookOver)
         trace.line(now) { "a copy of node \(node.id) takes its place" }
         start(node)
-    }
-
-    /// The node's next start knows that its logs may lack what it has acknowledged.
-    func doubt(_ node: SimulatedNode) {
-        node.isTurnedBack = true
-        node.settledShards = []
     }
 
     /// Returns why a node refuses a link to the process, as the mesh decides it.
@@ -130,18 +121,5 @@ extension Simulation {
             }
         }
         return node.duplicates.objection(to: process, linked: linked, at: now, aliveWithin: .milliseconds(500))
-    }
-
-    /// A process that is told that its disk went back in time ends, and starts again in doubt.
-    func refused(_ node: SimulatedNode, _ reason: String) {
-        trace.line(now) { "node \(node.id) is refused: \(reason)" }
-        guard reason.hasPrefix(DuplicateCheck.wentBack) else { return }
-        guard node.index == fragileNode else {
-            return fail("node \(node.id) is refused, and nobody copied its disk: \(reason)")
-        }
-        node.starts = max(node.starts, reason.split(separator: " ").last.flatMap { UInt64($0) } ?? 0)
-        doubt(node)
-        crash(node, .kill)
-        restart(node, after: .milliseconds(50))
     }
 }

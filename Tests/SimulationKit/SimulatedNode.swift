@@ -30,8 +30,16 @@ final class SimulatedNode {
     var deferred: [NodeEvent] = []
     /// How often the node has started. It knows that from its disk.
     var starts: UInt64 = 0
-    /// What the process knows about those of other nodes.
+    var history = StartHistory()
+    var hasFounded = false
+    var hasRebooted = false
+    /// While the process has opened its log, and has no brokers yet.
+    var lobby: (search: ClusterSearch, recovery: Recovery)?
+    /// What the process knows about those of other nodes, and what its disk has of that.
     var duplicates = DuplicateCheck()
+    var marks = PeerMarks()
+    var savedMarks: [UInt8] = []
+    var nextMark = Instant.zero
     /// The feature level of its program.
     var program = BrokerSettings.supportedFeatureLevel
     /// The feature level of the cluster, as the node keeps it for its next start.
@@ -76,10 +84,16 @@ final class SimulatedNode {
 
     // Damage.
     var wasTampered = false
-    /// What the disk held at some time, from which it may be restored or copied, and how often the node had started.
-    var image: (disk: SimulatedDisk, starts: UInt64)?
-    /// The disk was restored, and not all logs have caught up with their leaders yet.
-    var isTurnedBack = false
+    /// What the disk may be restored or copied from.
+    var image: DiskImage?
+    /// The disk was restored, and the node does not know that.
+    var isUnaware = false
+    /// A second process has had the node's identity.
+    var wasCloned = false
+    /// The node knows that its disk was restored, and not all logs have caught up with their leaders yet.
+    var isInDoubt = false
+    /// The next start has to meet all members first.
+    var isUnconfirmed = false
     var settledShards: Set<Int> = []
     /// Groups whose replica is damaged here.
     var faultyGroups: [GroupID] = []
@@ -119,11 +133,26 @@ final class SimulatedNode {
         return brokers[Int(partition.rawValue) % brokers.count]
     }
 
+    /// Puts an image in the place of the disk. No process may run.
+    func restore(_ image: DiskImage) {
+        disk.restore(image.disk)
+        (starts, history, savedMarks) = (image.starts, image.history, image.marks)
+        (isInDoubt, isUnconfirmed) = (false, false)
+        wasTampered = true
+    }
+
+    /// From now on, the node's brokers begin with logs that may lack what it has acknowledged.
+    func doubt() {
+        (isInDoubt, isUnaware) = (true, false)
+        settledShards = []
+    }
+
     /// Drops everything that a dead process takes with it.
     func die() {
         life += 1
         brokers = []
         duplicates = DuplicateCheck()
+        lobby = nil
         edges = []
         loops = []
         store = nil

@@ -124,30 +124,6 @@ extension Simulation {
         }
     }
 
-    /// Takes an image of a disk, or restores the disk from the last one: everything that the node has acknowledged
-    /// since then is gone, and it does not know what that was.
-    private func turnBack() {
-        let node = nodes[fragileNode]
-        guard let image = node.image else {
-            takeImage(of: node)
-            return
-        }
-        // Older members would not understand what such a node says.
-        guard latestControl?.featureLevel ?? 1 >= 3, node.isRunning else { return }
-        node.image = nil
-        node.wasTampered = true
-        doubt(node)
-        crash(node, .kill, isSilent: false)
-        node.disk.restore(image.disk)
-        sometimes.note(.turnedBack)
-        trace.line(now) { "node \(node.id): the disk is restored from an image" }
-        restart(node, after: faultChance.milliseconds(20...1500))
-    }
-
-    func takeImage(of node: SimulatedNode) {
-        if node.isRunning { node.image = (node.disk.fork(), node.starts) }
-    }
-
     /// A node leaves and, after a while, stays after all; it may have died in between.
     private func resign(_ node: SimulatedNode) {
         guard node.isRunning else { return }

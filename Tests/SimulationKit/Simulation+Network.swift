@@ -87,7 +87,9 @@ extension Simulation {
                 return connect(a, b, after: networkChance.milliseconds(10...60))
             }
             for (x, y) in [(a, b), (b, a)] {
-                guard let reason = objection(of: nodes[x], to: nodes[y].process) else { continue }
+                guard
+                    let reason = objection(of: nodes[x], to: nodes[y].process) ?? lack(of: nodes[y], knownBy: nodes[x])
+                else { continue }
                 connect(a, b, after: networkChance.milliseconds(10...60))
                 return refused(nodes[y], reason)
             }

@@ -20,9 +20,9 @@ extension Simulation {
 
     /// Starts the node's process from what its disk holds.
     func start(_ node: SimulatedNode) {
-        guard !node.isRunning, !node.isOutside, !node.isAbandoned else { return }
+        guard !node.isRunning, node.lobby == nil, !node.isOutside, !node.isAbandoned else { return }
         node.life += 1
-        node.starts += 1
+        node.starts = node.history.number(after: node.starts)
         let recovery: Recovery
         do throws(StorageError) {
             let opened = try LogStore.open(
@@ -33,6 +33,8 @@ extension Simulation {
             )
             node.store = opened.store
             recovery = opened.recovery
+            let found = opened.store.durableLSN - (recovery.report.isFull ? 0 : 1)
+            node.history.begin(DiskMark(incarnation: node.process.incarnation, record: found))
         } catch {
             if case .full = error {
                 let life = node.life
@@ -43,6 +45,13 @@ extension Simulation {
         }
         noteRecovery(node, recovery.report)
         oracle.checkRecovery(node, recovery, simulation: self)
+        if node.isInDoubt { node.history.distrust() }
+        node.marks = PeerMarks(decoding: node.savedMarks)
+        search(node, recovery)
+    }
+
+    /// Makes the brokers of a node that has found its cluster.
+    func begin(_ node: SimulatedNode, _ recovery: Recovery) {
         var restored: [(GroupID, RestoredReplica)] = []
         node.faultyGroups = []
         for (group, replica) in recovery.replicas {
@@ -75,7 +84,7 @@ extension Simulation {
                 ])
                 settings.keyMemory = MemoryLimit(bytes: 1, policy: .allKeysRandom)
             }
-            if node.isTurnedBack {
+            if node.isInDoubt {
                 settings.agreedFeatureLevel = latestControl?.featureLevel ?? 1
                 settings.doubt = options.planted == .trustOldDisk ? .none : .all
                 settings.hasLostRecords = settings.doubt == .all
@@ -249,6 +258,7 @@ extension Simulation {
                 levels: Dictionary(uniqueKeysWithValues: told)
             )
             for broker in node.brokers { broker.tick() }
+            exchangeMarks(node)
             for edge in node.edges {
                 edge.browsers.tick(now: now, wall: wall(node))
                 edge.redis.tick(now: now, wall: wall(node))
@@ -327,7 +337,7 @@ extension Simulation {
         case .caughtUp(let shard):
             node.settledShards.insert(shard)
             guard node.settledShards.count == swarm.shards else { return }
-            node.isTurnedBack = false
+            node.isInDoubt = false
             sometimes.note(.caughtUp)
         case .agreed(let agreed): if agreed.revision > node.agreed?.revision ?? 0 { node.agreed = agreed }
         case .members(_, _, let level): node.agreedLevel = max(node.agreedLevel, level)

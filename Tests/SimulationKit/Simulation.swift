@@ -130,6 +130,7 @@ package final class Simulation {
         for node in nodes where !node.isOutside { start(node) }
         run(until: now + .milliseconds(400))
         makeClients()
+        if options.turnsBack { for node in nodes { takeImage(of: node) } }
         scheduleUpgrade()
         scheduleFault()
         run(until: now + swarm.faultPhase)

@@ -25,7 +25,7 @@ package struct SimulationOptions: Sendable {
     package var planted: PlantedBug?
     /// When the cluster is well again, one replica's log gets other bytes, which must be found and replaced.
     package var changesLog = false
-    /// One node's disk is restored from images now and then, or a second process starts from such an image.
+    /// Disks are restored from images now and then, several at a time, or a second process starts from such an image.
     package var restoresDisks = false
     var turnsBack: Bool { restoresDisks || planted == .trustOldDisk || planted == .trustCopy }
     /// Keep every event as a line of text.

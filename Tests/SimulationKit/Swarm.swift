@@ -78,7 +78,7 @@ struct Swarm {
         }
         // No node may leave between an image and its use.
         if options.turnsBack {
-            faults = [.turnBack, .copyDisk, .copyDisk, .kill, .pause, .isolate, .split, .slowLink]
+            faults = [.turnBack, .turnBack, .copyDisk, .kill, .pause, .isolate, .split, .slowLink]
             // Otherwise, the original of a copy would hardly ever be there for long enough.
             if chance.chance(1, in: 4) { faults = [.copyDisk, .slowLink] }
         }

@@ -43,7 +43,10 @@ struct SimulationTests {
         // The runs must have met what they are there for.
         #expect(acknowledged > 100 * seeds.count)
         // These belong to `changedLog` and `restoredDisks`.
-        let elsewhere: [Sometimes] = [.changedLogReplaced, .turnedBack, .caughtUp, .copyRefused, .copyTookOver]
+        let elsewhere: [Sometimes] = [
+            .changedLogReplaced, .turnedBack, .caughtUp, .copyRefused, .copyTookOver, .severalTurnedBack,
+            .lossToldAtStart, .lossToldLater,
+        ]
         for event in seen.missing where !elsewhere.contains(event) {
             Issue.record("never in \(seeds.count) seeds: \(event.rawValue)")
         }
@@ -78,7 +81,7 @@ struct SimulationTests {
         #expect(seen[.changedLogReplaced] > seeds.count / 2)
     }
 
-    @Test("a node whose disk goes back in time loses nothing that the others have acknowledged with it")
+    @Test("nodes whose disks go back in time notice it, and lose nothing that others have acknowledged with them")
     func restoredDisks() async {
         let seeds = SimulationTests.seeds(20)
         var seen = SometimesCounts()
@@ -88,6 +91,7 @@ struct SimulationTests {
         }
         #expect(seen[.turnedBack] > seeds.count / 4 && seen[.caughtUp] > 0 && seen[.oldFile] > 0)
         #expect(seen[.copyRefused] > 0 && seen[.copyTookOver] > 0)
+        #expect(seen[.severalTurnedBack] > 0 && seen[.lossToldAtStart] > 0 && seen[.lossToldLater] > 0)
     }
 
     @Test("a bug that is planted is found", arguments: PlantedBug.allCases)

@@ -1,0 +1,97 @@
+import Broker
+import DiskSimulation
+import LogStorage
+import Placement
+import Primitives
+
+/// What a node's disk held at some time.
+struct DiskImage {
+    let disk: SimulatedDisk
+    let starts: UInt64
+    let history: StartHistory
+    let marks: [UInt8]
+    /// The process of that time, and the last record that it had written.
+    let life: UInt32
+    let written: UInt64
+}
+
+/// Disks that go back in time: everything that their nodes have acknowledged since then is gone.
+extension Simulation {
+    func takeImage(of node: SimulatedNode) {
+        guard node.isRunning, !node.isInDoubt, !node.isUnaware, let store = node.store else { return }
+        node.image = DiskImage(
+            disk: node.disk.fork(),
+            starts: node.starts,
+            history: node.history,
+            marks: node.savedMarks,
+            life: node.life,
+            written: store.progress.written
+        )
+    }
+
+    /// Restores some nodes from their images, and takes the images that are missing.
+    func turnBack() {
+        let lacking = nodes.filter { $0.image == nil }
+        var order = nodes.filter { $0.image != nil && $0.isRunning }
+        for node in lacking { takeImage(of: node) }
+        // Older members would not understand what such a node says.
+        guard latestControl?.featureLevel ?? 1 >= 3 else { return }
+        faultChance.shuffle(&order)
+        var left = faultChance.pick([1, 2, 3])
+        for node in order where left > 0 && mayGoBack(node) {
+            left -= 1
+            turnBack(node)
+        }
+    }
+
+    /// Each group has to keep a majority that has lost nothing. Otherwise, acknowledged entries may be lost by rights,
+    /// and rooms begin new epochs, and the oracle allows neither.
+    func mayGoBack(_ node: SimulatedNode) -> Bool {
+        // Who has not noticed its own loss yet needs the memory of all others.
+        guard !nodes.contains(where: \.isUnaware), let control = latestControl, let table = control.placement,
+            let genesis = control.genesis
+        else { return false }
+        let unsound = nodes.filter { $0 === node || $0.isInDoubt || $0.wasCloned }.map(\.id)
+        // Partitions move while a node is away, and have their former voters until that is done.
+        var majorities = table.replicas + oracle.voters(of: .control, from: swarm.broker.controlVoters)
+        for (row, first) in genesis.replicas.enumerated() {
+            majorities += oracle.voters(of: GroupID(partition: PartitionID(UInt32(row))), from: first)
+        }
+        return majorities.allSatisfy { voters in
+            voters.filter { unsound.contains($0) }.count * 2 < voters.count
+        }
+    }
+
+    private func turnBack(_ node: SimulatedNode) {
+        guard let image = node.image else { return }
+        let (starts, isBlockwise) = (node.starts, clone == nil && isKnownBeyond(image, node))
+        if nodes.contains(where: { $0 !== node && $0.isInDoubt }) { sometimes.note(.severalTurnedBack) }
+        crash(node, .kill)
+        node.restore(image)
+        if options.planted == .trustOldDisk {
+            node.starts = starts
+            node.doubt()
+        } else if isBlockwise {
+            // Nothing on the disk shows it, and the node is not told.
+            node.isUnaware = true
+            node.hasRebooted = faultChance.chance(1, in: 2)
+        } else {
+            // Files were copied back, which a real file system shows (`DirectorySeal`), and this one cannot.
+            node.doubt()
+            node.isUnconfirmed = true
+        }
+        sometimes.note(.turnedBack)
+        trace.line(now) { "node \(node.id): the disk is restored from an image, block by block: \(node.isUnaware)" }
+        restart(node, after: faultChance.milliseconds(20...1500))
+    }
+
+    /// All others have saved a mark of the node that is newer than the image. Without that, nobody can notice a
+    /// restore that leaves no sign on the disk.
+    private func isKnownBeyond(_ image: DiskImage, _ node: SimulatedNode) -> Bool {
+        nodes.allSatisfy { peer in
+            guard peer !== node else { return true }
+            guard let mark = PeerMarks(decoding: peer.savedMarks)[node.id] else { return false }
+            return (UInt32(truncatingIfNeeded: mark.incarnation), mark.record) > (image.life, image.written)
+        }
+    }
+}

@@ -1,0 +1,129 @@
+import Broker
+import LogStorage
+import PeerProtocol
+import Primitives
+
+/// How a process that starts finds its cluster, and learns from others that its disk went back in time. The decisions
+/// are those of `ClusterSearch`, `StartHistory` and `PeerMarks`.
+extension Simulation {
+    /// The node has opened its log. Its brokers begin when the search says so.
+    func search(_ node: SimulatedNode, _ recovery: Recovery) {
+        let founders = nodes.filter { !$0.isSpare }
+        var situation = node.isSpare ? ClusterSearch.Situation.joining : .founding
+        if node.hasFounded || node.hasBelonged {
+            let members = newestControl?.members.map { ($0.id, $0.name) } ?? founders.map { ($0.id, $0.name) }
+            let others = Dictionary(uniqueKeysWithValues: members.filter { $0.0 != node.id })
+            situation = .member(others: others, isCopy: node.isUnconfirmed, isAlone: false)
+        }
+        let search = ClusterSearch(
+            situation,
+            listed: founders.map(\.name),
+            own: node.name,
+            node: node.id,
+            cluster: node.isSpare && !node.hasBelonged ? nil : newestControl?.cluster,
+            hasRebooted: node.hasRebooted,
+            now: now
+        )
+        node.hasRebooted = false
+        node.lobby = (search, recovery)
+        for waiting in nodes { stepSearch(waiting) }
+        keepSearching(node, life: node.life)
+    }
+
+    private func keepSearching(_ node: SimulatedNode, life: UInt32) {
+        guard node.life == life, node.lobby != nil, failures.isEmpty else { return }
+        after(.milliseconds(20)) { [unowned self] in
+            if node.life == life { stepSearch(node) }
+            keepSearching(node, life: life)
+        }
+    }
+
+    private func stepSearch(_ node: SimulatedNode) {
+        guard var search = node.lobby?.search, let recovery = node.lobby?.recovery else { return }
+        if case .wait = search.step(at: now) {
+            for peer in nodes where peer !== node { introduce(node, &search, to: peer) }
+        }
+        node.lobby = (search, recovery)
+        switch search.step(at: now) {
+        case .wait: return
+        case .refuse(let reason):
+            guard node.wasCloned else { return fail("node \(node.id) is refused, and has no copy: \(reason)") }
+            crash(node, .kill)
+            return restart(node, after: .milliseconds(500))
+        case .found(let founders):
+            let wanted = nodes.filter { !$0.isSpare }.map(\.id)
+            guard founders.values.sorted() == wanted else { return fail("node \(node.id) founds \(founders)") }
+            node.hasFounded = true
+        case .enter:
+            if let loss = search.loss {
+                learn(node, loss)
+                node.history.distrust()
+                sometimes.note(.lossToldAtStart)
+            }
+        }
+        node.lobby = nil
+        node.isUnconfirmed = false
+        begin(node, recovery)
+    }
+
+    /// A handshake. These links carry no messages, so each step of the search makes them anew.
+    private func introduce(_ node: SimulatedNode, _ search: inout ClusterSearch, to peer: SimulatedNode) {
+        search.part(from: peer.id)
+        guard peer.isRunning || peer.lobby != nil, !peer.isPaused, network.isOpen(node.index, peer.index) else {
+            return
+        }
+        var process = node.process
+        process.isAsking = search.introduction.isAsking
+        if let reason = objection(of: peer, to: process) {
+            return search.refused("refused by the peer: \(reason)", at: now)
+        }
+        let theirs = peer.lobby?.search.introduction ?? Introduction(standing: .member, cluster: newestControl?.cluster)
+        if let reason = search.refusal(of: peer.name, theirs) {
+            return fail("node \(node.id) refuses \(peer.id): \(reason)")
+        }
+        if let lack = lack(of: node, knownBy: peer) { search.wentBack(lack) }
+        peer.duplicates.accept(process)
+        search.meet(peer.name, peer.id, theirs)
+    }
+
+    // MARK: Marks
+
+    /// Tells the node's mark to those who hear it, and saves theirs. Called with every tick.
+    func exchangeMarks(_ node: SimulatedNode) {
+        guard now >= node.nextMark, let store = node.store else { return }
+        node.nextMark = now + DiskMark.interval
+        let mark = DiskMark(incarnation: node.process.incarnation, record: store.durableLSN)
+        for peer in nodes where peer !== node && peer.isRunning && !peer.isPaused {
+            guard network.pairs[network.pair(node.index, peer.index)].isConnected,
+                network.directions[network.link(node.index, peer.index)].cuts == 0
+            else { continue }
+            peer.marks.hear(mark, from: node.id)
+        }
+        if let bytes = node.marks.takeUnsaved(at: now) { node.savedMarks = bytes }
+    }
+
+    /// Returns what the peer knows that the node's disk has lost, or nil.
+    func lack(of node: SimulatedNode, knownBy peer: SimulatedNode) -> String? {
+        guard options.planted != .trustOldDisk, let known = peer.marks[node.id] else { return nil }
+        return node.history.compare(known).map { "\(DuplicateCheck.wentBack): \($0)" }
+    }
+
+    /// A process with brokers that is told that its disk went back in time ends, and starts again in doubt.
+    func refused(_ node: SimulatedNode, _ reason: String) {
+        trace.line(now) { "node \(node.id) is refused: \(reason)" }
+        guard reason.hasPrefix(DuplicateCheck.wentBack) else { return }
+        learn(node, reason)
+        node.isUnconfirmed = true
+        sometimes.note(.lossToldLater)
+        crash(node, .kill)
+        restart(node, after: .milliseconds(50))
+    }
+
+    private func learn(_ node: SimulatedNode, _ loss: String) {
+        trace.line(now) { "node \(node.id) learns: \(loss)" }
+        if !node.isUnaware, !node.isInDoubt, !node.wasCloned {
+            fail("node \(node.id) is told of a loss, and nobody restored or copied its disk: \(loss)")
+        }
+        node.doubt()
+    }
+}
