@@ -377,7 +377,7 @@ let package = Package(
             "ClusterTests",
             [
                 "Locks", "OwnThread", "Certificates", "RedisProcess", "RESP", "VencejoClient", "WebSocket",
-                "HistoryChecker",
+                "HistoryChecker", "LogFormat",
                 "ClusterConfiguration", "Admin", logging,
                 "Access", "Gateway", "Primitives", "Broker", "Node", "SWIM", "SystemOpenSSL",
                 "bench", "vencejo",

@@ -109,6 +109,26 @@ import Testing
         #expect(copy.step(at: start + .seconds(5)) == .refuse(running))
     }
 
+    @Test("after a start of its machine a member waits a moment for the others, and for ever if one knows of a loss")
+    func witnesses() {
+        var search = ClusterSearch(
+            .member(others: [NodeID(2): "n2", NodeID(3): "n3"], isCopy: false, isAlone: false),
+            listed: ["n1", "n2", "n3"],
+            own: "n1",
+            node: NodeID(1),
+            cluster: cluster,
+            hasRebooted: true,
+            now: start
+        )
+        let later = start + ClusterSearch.witnessesPatience
+        #expect(search.step(at: start) == .wait(["n2", "n3"]) && search.step(at: later) == .enter)
+        search.refused("the disk went back in time of 'n2': this is its start 2, and it has had start 4", at: start)
+        #expect(search.loss == nil, "this node has refused another one")
+        search.refused("refused by the peer: the disk went back in time of 'n1': this is its start 2", at: start)
+        #expect(search.loss != nil && search.introduction.isAsking)
+        #expect(search.step(at: later) == .wait(["n2", "n3"]))
+    }
+
     @Test("what a node says about itself fits into 64 bits, and older programs say nothing")
     func introductions() {
         for standing in [Introduction.Standing.founding, .joining, .member, .copy] {

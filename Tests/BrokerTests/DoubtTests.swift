@@ -12,9 +12,10 @@ import Testing
     private static let room = "orders"
 
     /// A cluster at feature level 3 whose room has messages 1 to 3, and the disks of that time.
-    private static func begin() throws -> (cluster: MiniCluster, images: [Int: Disk]) {
+    private static func begin(keyPartitions: Int = 0) throws -> (cluster: MiniCluster, images: [Int: Disk]) {
         let cluster = try MiniCluster(partitions: 1) {
             $0.agreedFeatureLevel = 3
+            $0.keyPartitions = keyPartitions
             $0.doubtPatience = .seconds(5)
         }
         cluster.run(milliseconds: 1000)
@@ -111,14 +112,20 @@ import Testing
         #expect(cluster.owner(of: Self.room) != nil)
     }
 
-    @Test("after a loss of power that the sync policy allows, two nodes go on without the third after a while")
+    @Test(
+        "after a loss of power that the sync policy allows, two nodes go on without the third after a while, and say so"
+    )
     func powerLoss() throws {
-        let (cluster, images) = try Self.begin()
+        let (cluster, images) = try Self.begin(keyPartitions: 1)
         try Self.restart(cluster, [1: images[1]!, 2: images[2]!], in: [1: .keys, 2: .keys])
         cluster.run(milliseconds: 4000)
         #expect(cluster.owner(of: Self.room) != nil, "the rooms' log is always synced")
         cluster.run(milliseconds: 4000)
         #expect(cluster.decisions.contains { if case (NodeID(1), .caughtUp) = $0 { true } else { false } })
+        #expect((1...2).contains { cluster.broker($0).isServing(PartitionID(1)) })
+        #expect(
+            cluster.events.contains { if case (_, .endsMayBeMissing([PartitionID(1)])) = $0 { true } else { false } }
+        )
     }
 
     @Test("a node that has just started waits a moment for the others before it elects a leader with some of them")

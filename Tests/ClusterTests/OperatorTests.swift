@@ -311,6 +311,16 @@ extension StatusReport {
         #expect(!isWhole())
     }
 
+    @Test("vencejo status fails while copies differ, although none is missing")
+    func differingStatus() {
+        var report = StatusReport.former("n1")
+        func isWhole() -> Bool { ClusterSurvey.isWhole([.init(node: ClusterConfiguration.Node(), report: report)]) }
+        report.health = StatusReport.Health([], missingCopies: 0)
+        #expect(isWhole())
+        report.health = StatusReport.Health(["the copies of p1 differ"], missingCopies: 0, hasConflict: true)
+        #expect(!isWhole())
+    }
+
     @Test("vencejo events knows the kinds that nodes write, and refuses others by naming them")
     func kinds() async throws {
         let folder = Checkout.root + "/Sources/Node"

@@ -1,0 +1,110 @@
+import Admin
+import Foundation
+import Testing
+import VencejoClient
+
+@testable import vencejo
+
+extension RealProcesses {
+    /// Disks that are restored where they are, so that the directory stays the one that it was.
+    @Suite struct InPlaceTests {
+        private static let room = "place"
+
+        /// Returns the position of the last message.
+        @discardableResult
+        private static func publish(_ cluster: ProcessCluster, _ count: Int = 1) async throws -> RoomPosition {
+            let client = try await cluster.client(0, alone: true) { $0.requestMilliseconds = 20_000 }
+            var last: RoomPosition?
+            for number in 0..<count { last = try await client.publish(room, Array("\(number)".utf8)).position }
+            await client.close()
+            return try #require(last)
+        }
+
+        @Test(
+            "a cluster whose files are all written over with older ones begins new epochs, and says so",
+            .timeLimit(.minutes(2))
+        )
+        func files() async throws {
+            try await ProcessCluster.run { cluster in
+                try await cluster.startAtLevel3()
+                try await Self.publish(cluster, 3)
+                for index in 0...2 { try await cluster.takeImage(index) }
+                let lost = try await Self.publish(cluster, 4)
+                try await Task.sleep(for: .milliseconds(500))
+                // One of them is restored while it runs.
+                await cluster.kill(0)
+                await cluster.kill(1)
+                try await cluster.restore(2, .overwritten)
+                #expect(await cluster.child(2)?.wait() == .code(70))
+                #expect(cluster.log(2).contains { $0.contains("was written over") })
+                try await cluster.restore(0, .synced)
+                try await cluster.restore(1, .overwritten)
+                try await cluster.startAndAwaitReady()
+                let next = try await Self.publish(cluster)
+                #expect(next.offset == 4 && next.epoch != lost.epoch)
+                for index in 0...2 { #expect(try await cluster.hasEvent("its files were written over", at: [index])) }
+                #expect(try await eventually(within: 10) { try await cluster.hasEvent("may be missing") })
+            }
+        }
+
+        @Test(
+            "disks restored block by block are known by the marks that others keep; a power failure is no such case",
+            .timeLimit(.minutes(2))
+        )
+        func blocks() async throws {
+            try await ProcessCluster.run { cluster in
+                try await cluster.startAtLevel3()
+                try await Self.publish(cluster, 3)
+                for index in 0...2 { try await cluster.takeImage(index) }
+                let last = try await Self.publish(cluster, 4)
+                try await cluster.awaitMarks()
+                for index in 0...2 { await cluster.kill(index) }
+                for index in 1...2 { try await cluster.restore(index, .blocks) }
+                // n2 asks the others first, because its machine was started. n3 is told when it has begun.
+                try cluster.reboot(1)
+                try cluster.start(2)
+                #expect(try await eventually(within: 20) { (try? await cluster.status(2)) != nil })
+                try cluster.start(0)
+                #expect(await cluster.child(2)?.wait() == .code(70))
+                #expect(cluster.log(2).contains { $0.contains("n1 knows that the disk of n3 went back in time") })
+                for index in 1...2 { try cluster.start(index) }
+                try await cluster.awaitReady()
+                let restored = try await Self.publish(cluster)
+                #expect(restored.offset == last.offset + 1)
+                #expect(try await cluster.hasEvent("knows that the disk of n2 went back in time", at: [1]))
+                for index in 1...2 {
+                    #expect(try await eventually(within: 20) { try await cluster.hasEvent("caught up", at: [index]) })
+                }
+
+                try await Task.sleep(for: .milliseconds(200))
+                for index in 0...2 { await cluster.kill(index) }
+                for index in 0...2 { try cluster.reboot(index) }
+                try await cluster.startAndAwaitReady()
+                #expect(try await Self.publish(cluster).epoch == restored.epoch)
+                #expect(try await !cluster.hasEvent("was restored or moved"))
+            }
+        }
+
+        @Test(
+            "an operator says that a disk was restored with a file; a change of owner says nothing",
+            .timeLimit(.minutes(1))
+        )
+        func said() async throws {
+            var options = ProcessCluster.Options()
+            options.nodes = 1
+            try await ProcessCluster.run(options) { cluster in
+                try await cluster.startAtLevel3()
+                let (first, data) = (try await Self.publish(cluster), cluster.nodes[0].data)
+                await cluster.kill(0)
+                #expect(try await Executable.run("/bin/chown", ["-R", "\(getuid())", data]).exit == .code(0))
+                try await cluster.startAndAwaitReady()
+                #expect(try await Self.publish(cluster).epoch == first.epoch)
+                await cluster.kill(0)
+                try Data().write(to: URL(fileURLWithPath: data + "/RESTORED"))
+                try await cluster.startAndAwaitReady()
+                #expect(try await Self.publish(cluster).epoch != first.epoch)
+                #expect(!FileManager.default.fileExists(atPath: data + "/RESTORED"))
+            }
+        }
+    }
+}

@@ -1,0 +1,87 @@
+import Admin
+import Foundation
+import LogFormat
+import Primitives
+import Testing
+
+@testable import vencejo
+
+/// What operators do to the disks and machines of a cluster.
+extension ProcessCluster {
+    enum Restoring: CaseIterable {
+        /// The directory is removed, and a copy takes its place.
+        case replaced
+        /// As `rsync -a --delete` does it: `LOCK` stays, and the other files are new.
+        case synced
+        /// `cp -a image/. data/`: files are written over, and newer ones stay.
+        case overwritten
+        /// A snapshot of the volume: nothing in the directory shows it.
+        case blocks
+    }
+
+    func image(_ index: Int) -> String { "\(directory)/image\(index)" }
+
+    /// The node stands still meanwhile, as for a snapshot.
+    func takeImage(_ index: Int) async throws {
+        try? FileManager.default.removeItem(atPath: image(index))
+        pause(index)
+        defer { resume(index) }
+        try await copy(nodes[index].data, to: image(index))
+    }
+
+    func restore(_ index: Int, _ way: Restoring) async throws {
+        let (files, data) = (FileManager.default, nodes[index].data)
+        if way != .overwritten {
+            for name in try files.contentsOfDirectory(atPath: data) where name != "LOCK" || way == .replaced {
+                try files.removeItem(atPath: "\(data)/\(name)")
+            }
+        }
+        try await copy(image(index) + "/.", to: data)
+        // Without a seal, a node is as unsuspecting as with one that a snapshot has brought back intact.
+        if way == .blocks { try files.removeItem(atPath: data + "/SEAL") }
+    }
+
+    func copy(_ source: String, to target: String) async throws {
+        let (exit, lines) = try await Executable.run("/bin/cp", ["-a", source, target])
+        guard exit == .code(0) else { throw ClusterFailure("cp: \(lines)") }
+    }
+
+    /// The next start of the node believes that its machine was started meanwhile.
+    func reboot(_ index: Int) throws {
+        let file = URL(fileURLWithPath: nodes[index].data + "/meta/directory")
+        guard let stored = try? Data(contentsOf: file) else { return }
+        var record = try stored.withUnsafeBytes { try MetaFormat.decode(name: "directory", $0) }
+        // The id of the machine's start ends before the last two bytes.
+        record[record.count - 3] = UInt8(ascii: "x")
+        try Data(MetaFormat.encode(name: "directory", bytes: record)).write(to: file)
+    }
+
+    /// Waits until the others have saved how far each node is.
+    func awaitMarks() async throws { try await Task.sleep(for: .milliseconds(1700)) }
+
+    /// Starts all nodes, and waits until they have agreed on feature level 3 and saved that.
+    func startAtLevel3() async throws {
+        try await startAndAwaitReady()
+        for index in nodes.indices {
+            #expect(try await eventually(within: 30) { try await self.status(index).featureLevel == 3 })
+        }
+    }
+
+    /// Whether a node has had an event with these words.
+    func hasEvent(_ text: String, at indices: [Int] = [0, 1, 2]) async throws -> Bool {
+        for index in indices where try await status(index).events.contains(where: { $0.text.contains(text) }) {
+            return true
+        }
+        return false
+    }
+
+    /// Starts a node that must refuse to, and returns its reason.
+    func refusal(_ index: Int, environment: [String: String] = [:], arguments: [String]? = nil) async throws -> String {
+        let child = try start(index, environment: environment, arguments: arguments)
+        guard try await eventually(within: 20, { child.exit != nil }) else {
+            throw ClusterFailure("\(nodes[index].id) has started")
+        }
+        #expect(await self.kill(index) == .code(1))
+        return log(index).last { $0.contains("does not start") } ?? ""
+    }
+}
