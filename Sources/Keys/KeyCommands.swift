@@ -39,8 +39,8 @@ package final class KeyCommands: Sendable {
     /// - 2: Lua scripts and functions, HyperLogLogs, the geo commands, the LFU policies, and fields of hashes that
     ///   expire. RESTORE reads values of Redis 7.4, and those that Redis wrote before version 7. A client that waits at
     ///   a stream gets NOGROUP when the stream is deleted. Cursors in the log are short.
-    /// - 3: Scripts can call CLUSTER KEYSLOT, SLOWLOG and WAIT, and tell monitors what they call. XCLAIM counts entries
-    ///   as Redis's replicas have to.
+    /// - 3: Scripts can call CLUSTER KEYSLOT, SLOWLOG and WAIT, tell monitors what they call, and keep to the sizes
+    ///   that channels take. XCLAIM counts entries as Redis's replicas have to.
     package let newestLevel: UInt16
     let rows: ContiguousArray<Row>
     /// The records of the first rows. Hidden commands, which have none, come last.

@@ -21,8 +21,9 @@ package struct ScriptCaller: Sendable {
     /// Returns a call whose script tells what it calls. Since feature level 3.
     package static func telling(_ arguments: [[UInt8]]) -> [[UInt8]] { [telling] + arguments }
 
-    /// Returns a call without what `limiting` and `telling` have added.
+    /// Returns a call without what `limiting`, `telling` and `ChannelLimits` have added.
     package static func plain(_ arguments: [[UInt8]]) -> [[UInt8]] {
+        if arguments.first == ChannelLimits.command { return plain(Array(arguments.dropFirst(2))) }
         if arguments.first == telling { return plain(Array(arguments.dropFirst())) }
         guard arguments.first == command, arguments.count > 2, let count = Decimal.integer(arguments[1]) else {
             return arguments

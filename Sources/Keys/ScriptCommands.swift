@@ -241,7 +241,8 @@ extension Keyspace {
                 isReadOnly: isReadOnly,
                 mayExceedMemory: mayExceedMemory,
                 caller: engine.caller,
-                tellsCalls: engine.tellsCalls
+                tellsCalls: engine.tellsCalls,
+                channelLimits: engine.channelLimits
             )
             defer { run.pointee.end() }
             let result: LuaValue

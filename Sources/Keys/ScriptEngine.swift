@@ -32,6 +32,8 @@ final class ScriptEngine: @unchecked Sendable {
     var caller: ScriptCaller?
     /// True if scripts note what they call.
     var tellsCalls = false
+    /// Limits what scripts may publish: encoded `ChannelLimits`.
+    var channelLimits: [UInt8] = []
     /// The last rules, which most scripts share.
     private var lastCaller: (rules: ArraySlice<[UInt8]>, caller: ScriptCaller)?
     /// The last library that was used.

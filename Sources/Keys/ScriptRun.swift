@@ -16,6 +16,7 @@ struct ScriptRun {
     private var mayExceedMemory = false
     private var caller: ScriptCaller?
     private var tellsCalls = false
+    private var channelLimits: [UInt8] = []
     /// True if there was no memory for more when the script began.
     private var isOutOfMemory = false
     /// After its first write, nothing but the command itself stops a script any more, because half of its work is done.
@@ -32,11 +33,13 @@ struct ScriptRun {
         isReadOnly: Bool,
         mayExceedMemory: Bool,
         caller: ScriptCaller?,
-        tellsCalls: Bool
+        tellsCalls: Bool,
+        channelLimits: [UInt8]
     ) {
         self.keys = keys
         self.caller = caller
         self.tellsCalls = tellsCalls
+        self.channelLimits = channelLimits
         command.database = database
         command.isFromScript = true
         reply.version = 2
@@ -268,6 +271,11 @@ struct ScriptRun {
     /// Since feature level 3.
     private static let laterNames = ["cluster", "slowlog", "wait"]
 
+    /// Subscribers are not in the log. An empty answer would make scripts that publish only for listeners stay silent.
+    private static let noSubscribers =
+        "\(forbidden): every replica runs the script, and replicas do not know the subscribers. Call PUBSUB before the "
+        + "script, and pass the result in ARGV"
+
     /// Replicas with older programs do not let scripts call the command.
     private func isUnknownYet(_ name: String) -> Bool {
         ScriptRun.laterNames.contains(name) && keys.map { $0.pointee.level < 3 } ?? true
@@ -283,6 +291,8 @@ struct ScriptRun {
         case "ping": arguments = 0...Int.max
         case "publish", "spublish", "wait": arguments = 2...2
         case "cluster", "slowlog": arguments = 1...Int.max
+        // A script can store the text of an error, so replicas with older programs must have the same.
+        case "pubsub" where keys?.pointee.level ?? 1 >= 3: return ScriptRun.noSubscribers
         default: return ScriptRun.forbiddenNames.contains(name) ? ScriptRun.forbidden : ScriptRun.unknown
         }
         guard arguments.contains(command.count - 1) else { return ScriptRun.wrongCount }
@@ -358,6 +368,7 @@ struct ScriptRun {
         guard let publication = KeyPublication(channel: command[1], command[2], isSharded: isSharded) else {
             return reply.error("ERR invalid channel: its name has 1 to \(KeyPublication.channelMax) bytes")
         }
+        if let refusal = ChannelLimits.refusal(of: publication, by: channelLimits) { return reply.error(refusal) }
         keys?.pointee.publications.append(publication)
         reply.integer(0)
     }

@@ -16,6 +16,14 @@ extension NodeMetrics {
                 "Connections above resp.max_clients.",
                 sum: \.rejectedConnections
             ),
+            Metric(
+                "resp_clients_refused_total",
+                .counter,
+                "Times that a Redis client was turned away or closed, by reason. The log has examples.",
+                by: "reason"
+            ) { shards in
+                RESPRefusal.allCases.map { reason in ("\(reason)", shards.sum { $0.refusals[reason.rawValue] }) }
+            },
             .counter(
                 "resp_patterns_refused_total",
                 "Pattern subscriptions above resp.max_patterns.",

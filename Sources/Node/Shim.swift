@@ -67,12 +67,27 @@ final class Shim: Sendable {
                 metadata: ["user": "\(user)", "client": "\(address)", "unwritten": "\(unwritten)"]
             )
         }
+        actions.refused = Shim.refusalLog(logger)
         node = RESPNode(
             settings: Shim.settings(configuration, own: own, me),
             actions: actions,
             now: MonotonicClock.now(),
             wall: WallClock.now()
         )
+    }
+
+    /// Writes at most one line a minute for each reason, whoever tries how often.
+    private static func refusalLog(_ logger: Logger) -> @Sendable (RESPRefusal, () -> String) -> Void {
+        let lines = RankedLock(.registry, RESPRefusal.allCases.map { _ in SeldomLine() })
+        return { refusal, text in
+            guard let unwritten = lines.withLock({ $0[refusal.rawValue].take(at: MonotonicClock.now()) }) else {
+                return
+            }
+            var metadata: Logger.Metadata = ["reason": "\(refusal)"]
+            if unwritten > 0 { metadata["unwritten"] = "\(unwritten)" }
+            let line = "a Redis client was turned away: " + text()
+            logger.notice("\(line)", metadata: metadata)
+        }
     }
 
     /// Returns nil if no channel is audited.
@@ -101,7 +116,7 @@ final class Shim: Sendable {
         }
     }
 
-    private static func settings(
+    static func settings(
         _ configuration: ClusterConfiguration,
         own: ClusterConfiguration.Node,
         _ id: NodeID

@@ -1,3 +1,4 @@
+import Keys
 import Primitives
 import Rooms
 
@@ -21,8 +22,28 @@ package struct MessageLimits: Sendable {
     /// Returns the room's limit if the payload exceeds it.
     func exceeded(by bytes: Int, in room: @autoclosure () -> RoomName) -> Int? {
         guard bytes > smallest else { return nil }
-        let name = room().bytes
-        let limit = rows.first { name.starts(with: $0.prefix) }?.bytes ?? other
+        let limit = limit(of: room().bytes)
         return bytes > limit ? limit : nil
+    }
+
+    private func limit(of room: ArraySlice<UInt8>) -> Int {
+        rows.first { room.starts(with: $0.prefix) }?.bytes ?? other
+    }
+
+    /// Returns the same limits by the names of channels, which is all that scripts know. Nil if there are none.
+    func ofChannels(_ names: ChannelNames) -> ChannelLimits? {
+        guard smallest < .max else { return nil }
+        // They go into the log with every script, so namespaces with the limit of the next shorter one are left out.
+        let special = rows.filter { !$0.prefix.isEmpty && $0.bytes != limit(of: $0.prefix.dropLast()) }
+        let start = names.prefix.isEmpty ? [] : names.start
+        var found = special.map { ChannelLimits.Row(start + $0.prefix, isPrefix: true, bytes: $0.bytes) }
+        if !names.prefix.isEmpty, !special.isEmpty {
+            // The room for broadcasts is the channel `prefix`, and not the one with its name.
+            let exceptions = [names.prefix, start + names.broadcastRoom.bytes].map {
+                ChannelLimits.Row($0, isPrefix: false, bytes: limit(of: names.room(of: $0).bytes))
+            }
+            found = exceptions + found
+        }
+        return ChannelLimits(found + [ChannelLimits.Row([], isPrefix: true, bytes: limit(of: []))])
     }
 }

@@ -79,12 +79,14 @@ extension RESPConnection {
         return SortOptions.refusal(arguments).map { "ERR " + $0 }
     }
 
-    /// Returns the call with the rules for its script, if it runs one, and with the wish to know what the script calls
-    /// if there is a monitor.
+    /// Returns the call with the rules for its script, if it runs one: what the user may do, the sizes that channels
+    /// take, and the wish to know what the script calls if there is a monitor.
     func withScriptRules(_ row: Int, _ arguments: [[UInt8]]) -> [[UInt8]] {
         guard table.rows[row].traits.contains(.script) else { return arguments }
-        let call = user.allowsEverything ? arguments : ScriptCaller.limiting(arguments, to: user.scriptRules)
-        return shard.isMonitored && shard.broker.featureLevel >= 3 ? ScriptCaller.telling(call) : call
+        var call = user.allowsEverything ? arguments : ScriptCaller.limiting(arguments, to: user.scriptRules)
+        guard shard.broker.featureLevel >= 3 else { return call }
+        if shard.isMonitored { call = ScriptCaller.telling(call) }
+        return call.isEmpty ? shard.scriptLimits : shard.scriptLimits + call
     }
 
     /// Removes what a unit tells of its scripts from its replies. Refusals are for ACL LOG, and calls for monitors.
@@ -103,12 +105,27 @@ extension RESPConnection {
         return replies
     }
 
+    /// The node's log gets neither keys nor unknown names: the former often contain ids of sessions, and the latter may
+    /// be passwords in the wrong place.
+    private func tell(_ reason: AccessLog.Entry.Reason, _ object: [UInt8], user name: [UInt8]?) {
+        switch reason {
+        case .auth:
+            shard.note(.credentials) {
+                guard let name, let known = shard.users[name] else { return "\(address): there is no such user" }
+                return "\(address): wrong password for the user \(RESPConnection.shown(known.name)), or it is off"
+            }
+        case .command: note(.permission, "it may not run \(RESPConnection.shown(object))")
+        case .key, .channel: note(.permission, "it may not use a \(reason), which ACL LOG names")
+        }
+    }
+
     private func note(
         _ reason: AccessLog.Entry.Reason,
         _ object: [UInt8],
         user name: [UInt8]? = nil,
         in context: AccessLog.Entry.Context? = nil
     ) {
+        tell(reason, object, user: name)
         shard.node.noteRefusal(
             AccessLog.Entry(
                 reason: reason,

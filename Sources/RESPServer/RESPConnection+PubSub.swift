@@ -1,6 +1,7 @@
 import ClientProtocol
 import DequeModule
 import Hubs
+import Keys
 import Primitives
 import RESP
 import Rooms
@@ -452,7 +453,7 @@ extension RESPConnection {
         case .busy: "LOADING too much is in flight, nothing was done"
         case .noQuorum: "LOADING the channel has no owner that a quorum follows, nothing was done"
         case .noRoom: RESPConnection.noRoom
-        case .messageTooLarge(let limit): "ERR message too large: the limit of this channel is \(limit) bytes"
+        case .messageTooLarge(let limit): ChannelLimits.refusal(limit: limit)
         case .refused(.limitReached):
             "ERR the channel is new and its partition has limits.rooms_per_partition rooms in use, nothing was done"
         default: "ERR the request failed"

@@ -248,7 +248,7 @@ final class RESPConnection: ByteStreamHandler {
     }
 
     private func protocolFailed(_ error: RESPProtocolError) {
-        shard.metrics.protocolErrors += 1
+        noteBreach(error.text)
         if let text = error.text {
             var writer = RESPWriter()
             writer.error(text)
@@ -279,6 +279,8 @@ final class RESPConnection: ByteStreamHandler {
             return refuse(called, error)
         }
         if !isAuthenticated, !table.rows[called].flags.contains(.noAuth) {
+            guard settle() else { return false }
+            note(.credentials, "it has sent \(table.commands[called].name.uppercased()) before AUTH")
             return refuse(called, "NOAUTH Authentication required.")
         }
         if !user.allowsEverything, !mayCall(called, arguments(base, ranges)) {
@@ -584,7 +586,7 @@ final class RESPConnection: ByteStreamHandler {
     private func closeSlow() {
         guard !isTooSlow else { return }
         isTooSlow = true
-        if isSubscriber { shard.metrics.slowSubscribers += 1 } else { shard.metrics.slowNormal += 1 }
+        noteSlowReading()
         shard.closeLater(self)
     }
 
@@ -656,7 +658,7 @@ final class RESPConnection: ByteStreamHandler {
     }
 
     func closed(_ reason: StreamCloseReason) {
-        if reason == .tailOverflow { shard.metrics.queryBufferOverflows += 1 }
+        if reason == .tailOverflow { noteOverflow() }
         guard phase == .open else {
             phase = .closed
             return

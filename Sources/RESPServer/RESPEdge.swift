@@ -22,6 +22,8 @@ package final class RESPEdge: @unchecked Sendable {
     package private(set) var isStopping = false
     package internal(set) var settings: RESPSettings
     private(set) var users: UserTable
+    /// The arguments that tell a script the sizes that channels take. Empty if there are no limits.
+    let scriptLimits: [[UInt8]]
 
     private(set) var now: Instant
     private(set) var wall: Timestamp
@@ -92,6 +94,7 @@ package final class RESPEdge: @unchecked Sendable {
         self.broker = broker
         settings = node.settings
         users = node.users
+        scriptLimits = settings.messageLimits.ofChannels(settings.channelNames)?.arguments ?? []
         now = loop.now
         wall = loop.wall
         metrics.commands = Array(repeating: RESPMetrics.CommandCount(), count: table.commands.count)
@@ -133,6 +136,10 @@ package final class RESPEdge: @unchecked Sendable {
         guard let id, let session = broker.openSession() else {
             if id != nil { node.clientLeft() }
             metrics.rejectedConnections += 1
+            note(.limit) {
+                let isFull = "resp.max_clients = \(settings.maxClients) clients are connected"
+                return "\(address): \(isShort ? "the node is short of file descriptors (ulimit -n)" : isFull)"
+            }
             stream.write(Array("-ERR max number of clients reached\r\n".utf8))
             stream.flush()
             return nil

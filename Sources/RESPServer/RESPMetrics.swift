@@ -46,6 +46,8 @@ package struct RESPMetrics: Sendable {
     package var trackedPrefixes = 0
     package var connectionsTotal: UInt64 = 0
     package var rejectedConnections: UInt64 = 0
+    /// By `RESPRefusal`.
+    package var refusals = [UInt64](repeating: 0, count: RESPRefusal.allCases.count)
     /// Connections that a drain closed when they were idle, and those that it cut off when its time was over.
     package var moved: UInt64 = 0
     package var cut: UInt64 = 0
@@ -107,6 +109,7 @@ package struct RESPMetrics: Sendable {
         trackedPrefixes += other.trackedPrefixes
         connectionsTotal &+= other.connectionsTotal
         rejectedConnections &+= other.rejectedConnections
+        for reason in refusals.indices { refusals[reason] &+= other.refusals[reason] }
         moved &+= other.moved
         cut &+= other.cut
         commandsTotal &+= other.commandsTotal

@@ -158,6 +158,8 @@ package struct RESPActions: Sendable {
     package var audit: (@Sendable (_ command: String, _ user: String, _ address: String) -> Void)?
     /// Tells the operator who removes all keys: the command, the user, and from where.
     package var flushed: (@Sendable (_ command: String, _ user: String, _ address: String) -> Void)?
+    /// Tells the operator that a client is turned away. `text` says who and why.
+    package var refused: (@Sendable (_ refusal: RESPRefusal, _ text: () -> String) -> Void)?
     /// Notes who publishes to a channel, or subscribes to it or to a pattern. Nil: no channel is audited.
     package var auditChannel: (@Sendable (_ use: ChannelUse) -> Void)?
 

@@ -27,6 +27,16 @@ package final class LocalRESPServer: Sendable {
     /// By the order of the faces.
     package func port(_ face: Int) -> Int { listeners[face].port }
 
+    /// Those of a server that saves nothing.
+    package static func actions(started: Timestamp = 0) -> RESPActions {
+        RESPActions(
+            save: { _, done in done(.done) },
+            process: { ProcessFigures.read() },
+            persistence: { RESPPersistence(lastSave: started) },
+            digest: Digest.hexadecimal
+        )
+    }
+
     /// `ports`: 0 for any that is free, one for each face. Several shards have a broker each, which do not know each
     /// other's keys and channels; connections are dealt to them in turn.
     package static func start(
@@ -40,15 +50,9 @@ package final class LocalRESPServer: Sendable {
     ) async throws -> LocalRESPServer {
         let shards = Shards(count: shardCount)
         let started = WallClock.now()
-        let standard = RESPActions(
-            save: { _, done in done(.done) },
-            process: { ProcessFigures.read() },
-            persistence: { RESPPersistence(lastSave: started) },
-            digest: Digest.hexadecimal
-        )
         let node = RESPNode(
             settings: settings,
-            actions: actions ?? standard,
+            actions: actions ?? LocalRESPServer.actions(started: started),
             now: MonotonicClock.now(),
             wall: started
         )

@@ -4,6 +4,7 @@ import LocalRESP
 import OwnThread
 import Primitives
 import RedisProcess
+import Rooms
 import Testing
 
 @testable import RESPServer
@@ -217,6 +218,48 @@ struct ScriptTests {
         #expect(client("EVAL return(redis.call('cluster','info')) 0").contains("not allowed from script"))
         #expect(client("MODULE LIST") == "[]")
         #expect(client("MEMORY MALLOC-STATS").contains("allocator"))
+        await server.stop()
+    }
+
+    @Test("A script that calls PUBSUB is told why it cannot, and what to do instead")
+    func subscribersAreUnknown() async throws {
+        let server = try await LocalRESPServer.start()
+        let reply = try RESPClient(server)("EVAL return(redis.call('pubsub','numsub','a')) 0")
+        #expect(reply.hasPrefix("-ERR This Redis command is not allowed from script: every replica"))
+        #expect(reply.contains("ARGV"))
+        await server.stop()
+    }
+
+    @Test(
+        "A script publishes exactly the sizes that a client may, whatever channels are called",
+        arguments: ["", "chat"]
+    )
+    func largeMessages(prefix: String) async throws {
+        var settings = RESPSettings()
+        settings.channelNames = ChannelNames(prefix: prefix, broadcastRoom: "big:all")
+        let limits = [("big:", 30), ("big:same:", 30), ("big:small:", 10), ("usual:", 20), ("", 20)]
+        settings.messageLimits = MessageLimits(limits.map { (Array($0.utf8), $1) }, other: 40)
+        let server = try await LocalRESPServer.start(settings: settings)
+        let (client, listener) = (try RESPClient(server), try RESPClient(server))
+        let script = "EVAL return(redis.pcall(unpack(ARGV))) 0"
+        let rooms = ["a", "big:a", "big:all", "big:same:a", "big:small:a", "usual:a"]
+        for channel in ["chat", "chat:"] + rooms + rooms.map({ "chat:" + $0 }) {
+            for command in ["PUBLISH", "SPUBLISH"] {
+                for size in [10, 11, 20, 21, 30, 31] {
+                    let call = "\(command) \(channel) \(String(repeating: "x", count: size))"
+                    #expect(client("\(script) \(call)") == client(call), "\(call)")
+                }
+            }
+        }
+        // Also with a user's rules, and in a transaction. What is refused is not delivered.
+        #expect(listener("SSUBSCRIBE a") == "[ssubscribe a :1]")
+        #expect(client("ACL SETUSER ann on nopass &* +@all") == "OK" && client("AUTH ann x") == "OK")
+        #expect(client("MULTI") == "OK")
+        for size in [21, 2] {
+            #expect(client("\(script) SPUBLISH a \(String(repeating: "x", count: size))") == "QUEUED")
+        }
+        #expect(client("EXEC") == "[-ERR message too large: the limit of this channel is 20 bytes :0]")
+        #expect(listener.reply() == "[smessage a xx]")
         await server.stop()
     }
 }

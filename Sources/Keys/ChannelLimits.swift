@@ -1,0 +1,72 @@
+import Primitives
+import RESP
+
+/// The largest payloads that a script may publish, in bytes. The files of two nodes may have different limits, and all
+/// replicas must answer a script alike. So those of the client's node come with the command.
+package struct ChannelLimits: Sendable {
+    package struct Row: Sendable {
+        var name: [UInt8]
+        /// True if the row is for all channels that begin with `name`.
+        var isPrefix: Bool
+        var bytes: Int
+
+        package init(_ name: [UInt8], isPrefix: Bool, bytes: Int) {
+            self.name = name
+            self.isPrefix = isPrefix
+            self.bytes = bytes
+        }
+    }
+
+    /// The hidden command that carries them: `.sizes rows command [argument …]`. Since feature level 3.
+    static let command = Array(".sizes".utf8)
+
+    private var rows: [Row]
+
+    /// The first row that fits a channel counts. Without one, there is no limit.
+    package init(_ rows: [Row]) { self.rows = rows }
+
+    /// The arguments that go before a call, so that its script keeps to these limits.
+    package var arguments: [[UInt8]] {
+        var writer = ByteWriter(capacity: 64)
+        for row in rows {
+            writer.writeBytes(row.name)
+            writer.write(UInt8(row.isPrefix ? 1 : 0))
+            writer.writeVarint(UInt64(row.bytes))
+        }
+        return [ChannelLimits.command, writer.bytes]
+    }
+
+    /// Returns the error for a payload that the channel does not take, or nil. Most scripts publish nothing, so the
+    /// rows are only decoded here.
+    static func refusal(of publication: KeyPublication, by encoded: [UInt8]) -> String? {
+        encoded.withUnsafeBytes { raw in
+            var reader = ByteReader(raw)
+            while let count = try? reader.readCount(limit: reader.remaining, "channel"),
+                let name = try? reader.readRaw(count: count), let isPrefix = try? reader.readByte(),
+                let limit = try? reader.readVarint()
+            {
+                guard isPrefix != 0 || count == publication.channel.count, publication.channel.starts(with: name)
+                else { continue }
+                return publication.payload.count > limit ? refusal(limit: Int(limit)) : nil
+            }
+            return nil
+        }
+    }
+
+    package static func refusal(limit: Int) -> String {
+        "ERR message too large: the limit of this channel is \(limit) bytes"
+    }
+}
+
+extension Keyspace {
+    /// Runs the command behind the limits, which apply to what its script publishes.
+    mutating func runSized(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
+        guard call.count > 2 else { throw .syntax }
+        let engine = scriptEngine()
+        engine.channelLimits = call[1]
+        defer { engine.channelLimits = [] }
+        var inner = call
+        inner.arguments = Array(call.arguments.dropFirst(2))
+        execute(inner, &reply)
+    }
+}

@@ -1,0 +1,108 @@
+import Hubs
+import LocalRESP
+import Locks
+import OwnThread
+import RESPServer
+import Rooms
+import Testing
+
+/// What the operator hears of clients that are turned away.
+@Suite(.ownThread) final class RefusalTests: Sendable {
+    private let lines = Lock<[String]>([])
+
+    private func start(_ settings: RESPSettings) async throws -> LocalRESPServer {
+        var actions = LocalRESPServer.actions()
+        actions.refused = { [self] refusal, text in
+            let line = "\(refusal) " + text().replacing(/127\.0\.0\.1:\d+/, with: "address")
+            lines.withLock { $0.append(line) }
+        }
+        return try await LocalRESPServer.start(settings: settings, actions: actions)
+    }
+
+    @Test("Each refusal is counted and told with who and why, but without passwords and keys")
+    func reasons() async throws {
+        var settings = RESPSettings()
+        (settings.password, settings.maxClients) = (Array("secret".utf8), 1)
+        let server = try await start(settings)
+        let client = try RESPClient(server)
+        for command in ["GET a", "AUTH wrong", "AUTH secret default", "AUTH secret"] { _ = client(command) }
+        #expect(client("ACL SETUSER ann on nopass +get +eval") == "OK" && client("AUTH ann x") == "OK")
+        for command in ["DEL a", "GET session", "EVAL return(redis.call('del','a')) 0"] { _ = client(command) }
+        #expect(try RESPClient(server).reply() == "-ERR max number of clients reached")
+        client.raw("*x\r\n")
+        #expect(client.reply().hasPrefix("-ERR Protocol error"))
+        let wanted = [
+            "credentials address: it has sent GET before AUTH",
+            #"credentials address: wrong password for the user "default", or it is off"#,
+            "credentials address: there is no such user",
+            #"permission address, user "ann": it may not run "del""#,
+            #"permission address, user "ann": it may not use a key, which ACL LOG names"#,
+            #"permission address, user "ann": it may not run "del""#,
+            "limit address: resp.max_clients = 1 clients are connected",
+            #"request address, user "ann": "ERR Protocol error: invalid multibulk length""#,
+        ]
+        #expect(lines.withLock { $0 } == wanted)
+        #expect(try await server.onLoop { _, edge in edge.metrics.refusals } == [3, 3, 1, 0, 1])
+        await server.stop()
+    }
+
+    @Test("A subscriber that is closed as slow is told of once, with the setting that it has exceeded")
+    func slow() async throws {
+        var settings = RESPSettings()
+        settings.pubsubOutput = RESPSettings.OutputLimit(hard: 100_000, soft: 0, seconds: 0)
+        let server = try await start(settings)
+        let (lazy, publisher) = (try RESPClient(server, receiveBuffer: 4096), try RESPClient(server))
+        #expect(lazy("SUBSCRIBE c") == "[subscribe c :1]")
+        let text = String(repeating: "x", count: 500_000)
+        for _ in 0..<100 where lines.withLock({ $0.isEmpty }) { _ = publisher("PUBLISH c \(text)") }
+        let wanted = #"slow address, user "default": it reads too slowly for resp.subscriber_buffer"#
+        #expect(lines.withLock { $0 } == [wanted])
+        withExtendedLifetime(lazy) {}
+        await server.stop()
+    }
+
+    @Test("RESET does not make a user the default user without that one's password")
+    func resetWithPassword() async throws {
+        var settings = RESPSettings()
+        settings.password = Array("secret".utf8)
+        let server = try await start(settings)
+        let client = try RESPClient(server)
+        #expect(client("AUTH secret") == "OK" && client("ACL SETUSER ann on nopass +ping") == "OK")
+        #expect(client("AUTH ann x") == "OK" && client("RESET") == "RESET")
+        #expect(client("GET a").hasPrefix("-NOAUTH"))
+        await server.stop()
+    }
+
+    @Test("A script may use no other channels than its user", arguments: ["publish", "spublish"])
+    func channelsOfScripts(_ command: String) async throws {
+        let server = try await start(RESPSettings())
+        let client = try RESPClient(server)
+        #expect(client("ACL SETUSER ann on nopass resetchannels &own +@all") == "OK" && client("AUTH ann x") == "OK")
+        let script = "EVAL return(redis.call('\(command)',ARGV[1],'x')) 0"
+        #expect(client("\(script) own") == ":0")
+        #expect(client("\(script) other").contains("can't publish to the channel"))
+        await server.stop()
+    }
+
+    @Test("A PUBLISH that may have been made gets no error, after which the client would repeat it")
+    func unknownOutcome() async throws {
+        let server = try await start(RESPSettings())
+        try await server.onLoop { broker, _ in broker.failure = .timeout }
+        #expect(try RESPClient(server)("PUBLISH c x") == "end")
+        await server.stop()
+    }
+
+    @Test("A monitor that does not read is closed")
+    func slowMonitor() async throws {
+        var settings = RESPSettings()
+        settings.normalOutput = RESPSettings.OutputLimit(hard: 100_000, soft: 0, seconds: 0)
+        let server = try await start(settings)
+        let (monitor, client) = (try RESPClient(server, receiveBuffer: 4096), try RESPClient(server))
+        #expect(monitor("MONITOR") == "OK")
+        let text = String(repeating: "x", count: 200_000)
+        for _ in 0..<100 where lines.withLock({ $0.isEmpty }) { _ = client("SET k \(text)") }
+        #expect(lines.withLock { $0 } == [#"slow address, user "default": it reads too slowly for resp.output_buffer"#])
+        withExtendedLifetime(monitor) {}
+        await server.stop()
+    }
+}
