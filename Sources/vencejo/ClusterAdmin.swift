@@ -17,6 +17,11 @@ struct ClusterAdmin: Sendable {
         /// neither.
         var passesOn: Bool
         var name: String { report.node }
+
+        /// True if other members can be asked through this one.
+        var leadsToOthers: Bool {
+            passesOn && report.mode == "cluster" && report.ready && report.featureLevel ?? 1 >= 2
+        }
     }
 
     /// Why a node was not asked, or did not answer.
@@ -30,6 +35,10 @@ struct ClusterAdmin: Sendable {
     /// The timeout of a forwarded command. A node answers it only when the change is on a disk, or agreed on.
     private static let patience = Interval.seconds(12)
 
+    /// How long the other admin addresses have after a node has answered through which they can be asked. A firewall
+    /// that drops their packets would otherwise cost the whole timeout.
+    private static let grace = Duration.milliseconds(500)
+
     /// Asks all admin addresses of the file at the same time. With `wanted`, returns as soon as that node has answered.
     static func open(
         _ configuration: ClusterConfiguration,
@@ -42,7 +51,7 @@ struct ClusterAdmin: Sendable {
         {
             clients.append(client)
         }
-        await withTaskGroup(of: (Int, Result<Door, any Error>).self) { group in
+        await withTaskGroup(of: (Int, Result<Door, any Error>)?.self) { group in
             for (index, client) in clients.enumerated() {
                 group.addTask {
                     do {
@@ -55,12 +64,25 @@ struct ClusterAdmin: Sendable {
                 }
             }
             var found: [(place: Int, door: Door)] = []
-            for await (index, result) in group {
+            var unanswered = clients.count
+            while let answer = await group.next() {
+                guard let (index, result) = answer else {
+                    group.cancelAll()
+                    continue
+                }
+                unanswered -= 1
                 switch result {
-                case .success(let door): found.append((index, door))
+                case .success(let door):
+                    found.append((index, door))
+                    guard door.leadsToOthers else { break }
+                    group.addTask {
+                        try? await Task.sleep(for: grace)
+                        return nil
+                    }
+                case .failure(is CancellationError): cluster.silent.append((clients[index], AdminClient.silence))
                 case .failure(let error): cluster.silent.append((clients[index], AdminClient.explain(error)))
                 }
-                if let wanted, found.last?.door.name == wanted { group.cancelAll() }
+                if unanswered == 0 || wanted != nil && found.last?.door.name == wanted { group.cancelAll() }
             }
             for (_, door) in found.sorted(by: { $0.place < $1.place })
             where !cluster.doors.contains(where: { $0.name == door.name }) {
