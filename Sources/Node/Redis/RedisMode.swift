@@ -70,7 +70,8 @@ extension NodeService {
                 bridge: bridge,
                 events: events,
                 started: setup.started,
-                shards: loops
+                shards: loops,
+                setup: setup
             ),
             redisHealth: { await bridge.health() }
         )

@@ -18,6 +18,7 @@ struct RedisNodeReport: NodeReporting {
     let events: EventLog
     let started: Instant
     let shards: Shards
+    let setup: NodeSetup
 
     private struct ShardReport: Sendable {
         var sessions: Int
@@ -102,6 +103,7 @@ struct RedisNodeReport: NodeReporting {
             partitions: [],
             events: events.latest(200).map { StatusReport.Event(time: $0.time, kind: $0.kind, text: $0.text) },
             warnings: configuration.warnings + redis.foreignPeers.map(RedisBridge.foreignPeerWarning)
+                + setup.expiryWarnings
         )
         report.redis = await bridge.report(connections: connections)
         return report
