@@ -29,6 +29,14 @@ import Testing
         if text != wanted, ProcessInfo.processInfo.environment["VENCEJO_UPDATE_DOCS"] != nil {
             return try wanted.write(to: MetricsPageTests.page, atomically: true, encoding: .utf8)
         }
-        #expect(text == wanted, "with VENCEJO_UPDATE_DOCS=1 this test writes the page:\n\(wanted)")
+        guard text != wanted else { return }
+        let changes = wanted.components(separatedBy: "\n").difference(from: text.components(separatedBy: "\n"))
+        let lines = changes.prefix(20).map { change in
+            switch change {
+            case .insert(_, let line, _): "+ " + line
+            case .remove(_, let line, _): "- " + line
+            }
+        }
+        Issue.record("Run this test with VENCEJO_UPDATE_DOCS=1 to write the page:\n\(lines.joined(separator: "\n"))")
     }
 }

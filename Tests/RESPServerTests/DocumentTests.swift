@@ -16,6 +16,8 @@ struct DocumentTests {
             rows.components(separatedBy: "`").enumerated().filter { $0.offset % 2 == 1 }.map(\.element)
         )
         let known = RESPMetrics.commandNames.filter { !$0.contains("|") && $0 != "sentinel" }.map { $0.uppercased() }
-        #expect(documented == Set(known))
+        let (missing, surplus) = (Set(known).subtracting(documented).sorted(), documented.subtracting(known).sorted())
+        #expect(missing == [], "add them to the table under Commands")
+        #expect(surplus == [], "the server has no such commands: remove them from the table under Commands")
     }
 }

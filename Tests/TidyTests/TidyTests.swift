@@ -155,6 +155,7 @@ private func isProof(_ target: String) -> Bool {
             ]
             var own = ProcessInfo.processInfo.environment
             own["VENCEJO_WITHOUT_REDIS"] = nil
+            own["VENCEJO_SUITES"] = nil
             swift.environment = own.merging(environment) { $1 }
             let output = Pipe()
             swift.standardOutput = output
