@@ -349,7 +349,7 @@ let package = Package(
             "AdminTests",
             [
                 "OwnThread", "Certificates", "Access", "Admin", "ChannelTLS", "Locks", "PeerProtocol", "Primitives",
-                "SystemOpenSSL", nioCore, nioPosix,
+                "Rooms", "SystemOpenSSL", nioCore, nioPosix,
                 logging,
             ]
         ),
@@ -379,7 +379,7 @@ let package = Package(
                 "Locks", "OwnThread", "Certificates", "RedisProcess", "RESP", "VencejoClient", "WebSocket",
                 "HistoryChecker",
                 "ClusterConfiguration", "Admin", logging,
-                "Access", "Gateway", "Primitives", "Broker", "Node", "SWIM", "SystemOpenSSL",
+                "Access", "Gateway", "Primitives", "Broker", "LogStorage", "Node", "Sessions", "SWIM", "SystemOpenSSL",
                 "bench", "vencejo",
                 nioCore, nioPosix,
             ],

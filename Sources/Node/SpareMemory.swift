@@ -5,7 +5,8 @@ import RESPServer
 /// Memory that the process has and does not use. The allocator keeps what is freed, for example by the log after a load
 /// of many keys.
 enum SpareMemory {
-    private static let interval = 10
+    /// The seconds between two rounds.
+    static let interval = 10
     private static let busyRounds = 3
     private static let least = 16 << 20
 
@@ -20,13 +21,20 @@ enum SpareMemory {
             let now = ProcessFigures.read()
             let worked = now.userSeconds + now.systemSeconds - before.userSeconds - before.systemSeconds
             before = now
-            // Allocations wait meanwhile. With less than a tenth of a processor in use, nobody notices. A node that is
-            // never that quiet does it for much memory only, and less often: after a FLUSHALL, for example.
-            if worked < Double(interval) / 10 {
-                vencejo_release_heap(least)
-            } else if round % busyRounds == 0 {
-                vencejo_release_heap(max(4 * least, Int(now.residentBytes / 8)))
+            if let bytes = threshold(in: round, worked: worked, residentBytes: Int(now.residentBytes)) {
+                vencejo_release_heap(bytes)
             }
         }
+    }
+
+    /// Returns how much must be spare for a release in this round, or nil if there is none.
+    ///
+    /// Allocations wait meanwhile. With less than a tenth of a processor in use, nobody notices. A node that is never
+    /// that quiet does it for much memory only, and less often: after a FLUSHALL, for example.
+    ///
+    /// - Parameter worked: the seconds of processor time since the last round.
+    static func threshold(in round: Int, worked: Double, residentBytes: Int) -> Int? {
+        if worked < Double(interval) / 10 { return least }
+        return round % busyRounds == 0 ? max(4 * least, residentBytes / 8) : nil
     }
 }

@@ -66,6 +66,25 @@ import Testing
         }
     }
 
+    @Test("when the link is given up, its connections are reset, so that nothing in their buffers arrives later")
+    func givenUp() async throws {
+        // Only the subscriber fails. The publisher's connection is in order, and would end with a FIN behind its data.
+        let server = try await FakeRedis {
+            $0.first?.hasSuffix("SUBSCRIBE") == true ? "?\r\n" : FakeRedis.handshake($0)
+        }
+        try await AdapterScene.run(port: server.port) {
+            $0.backplane.readers = 1
+            $0.retryAttempts = 0
+        } _: { scene in
+            try await scene.tell(register("best:a"))
+            let isReset = try await eventually(within: 10) {
+                server.ends.contains { if case .failed = $0 { true } else { false } }
+            }
+            #expect(isReset, "\(server.ends.prefix(9))")
+        }
+        await server.stop()
+    }
+
     @Test("a dead server: one attempt and exactly three retries, then the fallback and an open breaker")
     func dead() async throws {
         // Every connection is taken, and ends with an error.

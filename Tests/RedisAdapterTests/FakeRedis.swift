@@ -11,6 +11,7 @@ final class FakeRedis: @unchecked Sendable {
         var commands: [[String]] = []
         var connections = 0
         var open = 0
+        var ends: [StreamCloseReason] = []
         /// Reads of a socket that brought a PUBLISH.
         var publishReads = 0
     }
@@ -42,6 +43,7 @@ final class FakeRedis: @unchecked Sendable {
     var commands: [[String]] { state.withLock { $0.commands } }
     var connectionCount: Int { state.withLock { $0.connections } }
     var openCount: Int { state.withLock { $0.open } }
+    var ends: [StreamCloseReason] { state.withLock { $0.ends } }
     var publishReads: Int { state.withLock { $0.publishReads } }
     func count(_ name: String) -> Int { commands.count { $0.first?.uppercased() == name } }
 
@@ -99,6 +101,11 @@ final class FakeRedis: @unchecked Sendable {
         }
 
         func writabilityChanged(_ isWritable: Bool) {}
-        func closed(_ reason: StreamCloseReason) { server.state.withLock { $0.open -= 1 } }
+        func closed(_ reason: StreamCloseReason) {
+            server.state.withLock {
+                $0.open -= 1
+                $0.ends.append(reason)
+            }
+        }
     }
 }

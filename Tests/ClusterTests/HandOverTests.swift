@@ -1,0 +1,113 @@
+import Broker
+import Foundation
+import Gateway
+import LogStorage
+import Logging
+import Primitives
+import Sessions
+import Testing
+
+@testable import ClusterConfiguration
+@testable import Node
+
+/// A setting that is read and checked, but that no component is given, does nothing and tells nobody.
+@Suite struct HandOverTests {
+    /// Sections and settings that a part of the node reads from the configuration itself.
+    private static let usedElsewhere: [String: [String]] = [
+        "NodeAdmin, AuditLog": ["admin"],
+        "NodeDrain": ["drain"],
+        "ClientCertificates": ["tls"],
+        "NodeMesh": ["mesh", "cluster.name", "cluster.id", "cluster.secret"],
+        "NodeGossip": ["gossip"],
+        "RedisBridge": ["redis"],
+        "NodeMetrics": ["slo"],
+        "NodeSetup": ["cluster.threads", "cluster.io_uring", "cluster.busy_polling"],
+        "NodeDoors": ["gateway.listen_backlog"],
+        "ShimListeners": ["resp.cluster_redirects"],
+        "NodeStorage, DiskWatch": ["log.sync", "log.min_free_disk"],
+        "ClientTokens": ["secret", "keys", "audience", "issuer", "roles"].map { "auth.token_\($0)" },
+        "BackendAuthority": ["auth.connect_headers", "auth.emulated_headers"],
+        "ConnectionPlaces, UserRates": [
+            "limits.connections_per_address", "limits.connections_per_user", "limits.publishes_per_user",
+        ],
+        "the namespaces, which inherit them": ["log.retention_time", "log.retention_count", "log.retention_bytes"],
+        "the checks of the file": ["auth.allow_anonymous_on_public"],
+    ]
+
+    private static let base: ClusterConfiguration = {
+        var configuration = ClusterConfiguration()
+        configuration.nodes = [ClusterConfiguration.Node()]
+        return configuration
+    }()
+
+    /// The settings of all components, as text.
+    private func components(_ configuration: ClusterConfiguration) throws -> String {
+        let (id, own, logger) = (NodeID(1), configuration.nodes[0], Logger(label: "test"))
+        let nodes = [ClusterNode(id: id, name: "n1", host: "127.0.0.1", meshPort: 1, zone: "", weight: 1)]
+        let cluster = KnownCluster(members: MemberList(nodes: nodes), nodes: nodes, voters: [id], isJoining: false)
+        var broker = try BrokerSettings(configuration, node: id, cluster: cluster, shard: 0, shards: 1)
+        // The digests only compare the files of nodes.
+        (broker.seed, broker.digests) = (0, [:])
+        let setup = NodeSetup(
+            configuration: configuration,
+            own: own,
+            join: [],
+            live: LiveSettings(configuration),
+            tokens: nil,
+            certificates: nil,
+            meshCertificates: nil,
+            quota: nil,
+            publishQuota: nil,
+            refusalLog: RefusalLog(logger),
+            audit: nil,
+            roomAudit: nil,
+            logger: logger
+        )
+        let gateway = GatewayConfiguration(setup, node: id, shard: 0, shards: 1)
+        return "\(broker) \(gateway) \(LogSettings(configuration)) \(Shim.settings(configuration, own: own, id))"
+    }
+
+    /// Values as they would stand in an environment variable.
+    private func values(_ type: String, _ allowed: String) -> [String] {
+        switch type {
+        case "boolean": ["true", "false"]
+        case "choice": allowed.split { "\", ".contains($0) }.map(String.init)
+        case "string": ["critical"]
+        case "list": ["10.0.0.0/8"]
+        case "table": ["{ count = 7 }"]
+        default: allowed.components(separatedBy: " ").flatMap { $0.components(separatedBy: "...") }
+        }
+    }
+
+    @Test("every setting changes the settings of a component, or is listed with the part that reads it")
+    func everySetting() throws {
+        let usual = try components(HandOverTests.base)
+        try #require(try components(HandOverTests.base) == usual, "the text depends on the configuration alone")
+        let elsewhere = Set(HandOverTests.usedElsewhere.values.joined())
+        var known = Set(SectionBinding.all.map(\.name))
+        var lost: [String] = []
+        func check(_ name: String, _ values: [String], _ set: (String, inout ClusterConfiguration) -> Void) throws {
+            for value in values {
+                var changed = HandOverTests.base
+                set(value, &changed)
+                if changed != HandOverTests.base, try components(changed) != usual { return }
+            }
+            lost.append(name)
+        }
+        for section in SectionBinding.all where !elsewhere.contains(section.name) {
+            try #require(section.descriptions.count == section.variables.count)
+            for (setting, variable) in zip(section.descriptions, section.variables) {
+                known.insert(setting.keyPath)
+                guard !elsewhere.contains(setting.keyPath) else { continue }
+                try check(setting.keyPath, values(setting.type, setting.allowed)) { _ = variable.apply($0, &$1) }
+            }
+        }
+        for setting in ClusterConfiguration.Namespace.settings {
+            try check("namespace[].\(setting.key)", values(setting.type, setting.allowed)) {
+                _ = setting.assign(setting.parse($0), &$1.namespaces[0])
+            }
+        }
+        #expect(lost == [], "hand them over in ComponentSettings.swift, or add them to usedElsewhere")
+        #expect(elsewhere.subtracting(known).sorted() == [], "there are no such settings: remove them from the list")
+    }
+}
