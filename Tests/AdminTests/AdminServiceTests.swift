@@ -11,6 +11,7 @@ import NIOPosix
 import OwnThread
 import PeerProtocol
 import Primitives
+import Rooms
 import SystemOpenSSL
 import Testing
 
@@ -128,6 +129,7 @@ private func service(
             var claims = TokenClaims()
             claims.roles = [String(parts[0])]
             claims.user = Array((parts.last ?? "").utf8)
+            if parts.last == "room" { claims.subscription = RoomName("room") }
             return claims
         }
     }
@@ -156,6 +158,18 @@ private func service(
                 )
                 #expect(answer.hasPrefix("HTTP/1.1 \(status)"), "\(request) as \(role)")
             }
+        }
+        await admin.stop()
+    }
+
+    @Test("a token for a subscription opens nothing here, whatever roles it has")
+    func subscriptionToken() async throws {
+        let operators = AdminAccess.Operators(Verifier(), readRoles: [], operateRoles: ["sre"])
+        let admin = service(access: AdminAccess(operators: operators))
+        let port = try await admin.start()
+        for (token, status) in [("sre@ann", 200), ("sre@room", 401)] {
+            let request = "GET /status HTTP/1.1\r\nConnection: close\r\nAuthorization: Bearer \(token)\r\n\r\n"
+            #expect(try exchange(port, request).hasPrefix("HTTP/1.1 \(status)"), "\(token)")
         }
         await admin.stop()
     }

@@ -79,6 +79,24 @@ struct AuthorityTests {
         await node.stop()
     }
 
+    @Test("a user who was revoked before the backend's answer came does not get in by that answer")
+    func revokedMeanwhile() async throws {
+        let node = try await TestNode.start { $0.hasAuthority = true }
+        let loop = node.shards[0]
+        await node.onLoop { _, edge in
+            edge.use(Backend(loop))
+            edge.use(Revocations([Array("ann".utf8): 2000]))
+        }
+        for (user, isIn) in [("ann", false), ("bob", true)] {
+            let client = try RawClient(port: node.port)
+            #expect(client.upgrade("/connection/websocket", headers: "Cookie: \(user)\r\n") == 101)
+            client.say(#"{"id":1,"connect":{}}"#)
+            let reply = client.text() ?? ""
+            #expect(reply.contains("#\(user)") == isIn, "\(reply)")
+        }
+        await node.stop()
+    }
+
     @Test("a trusted proxy names the user in a header; what others write there does not count")
     func proxies() async throws {
         for (proxy, isKnown) in [("127.0.0.0/8", true), ("10.0.0.0/8", false)] {

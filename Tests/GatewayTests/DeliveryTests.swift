@@ -248,6 +248,27 @@ struct DeliveryTests {
         await node.stop()
     }
 
+    @Test("a gap in a paused room is not told ahead of the messages before it")
+    func gapWhilePaused() async throws {
+        let node = try await TestNode.start {
+            $0.writeLimit = 64 << 10
+            $0.socketSendBuffer = 16 << 10
+        }
+        let slow = try join(node, ["a"], receiveBuffer: 8 << 10)
+        await flood(node, "a", 300)
+        #expect(await node.eventually { broker, _ in !broker.rooms[0].paused.isEmpty })
+        let growth = await node.onLoop { broker, edge -> Int in
+            guard let session = broker.rooms[0].paused.first?.0 else { return -1 }
+            let before = edge.metrics.queuedBytes
+            edge.handle([.gap(session, 0, Gap(from: 301, to: 302, reason: .trimmed))])
+            // Neither queued, nor taken for the place at which the room goes on.
+            return broker.rooms[0].paused.first?.1 == 301 ? -1 : edge.metrics.queuedBytes - before
+        }
+        #expect(growth == 0)
+        _ = slow
+        await node.stop()
+    }
+
     @Test("each notice counts the messages that were dropped since the one before")
     func notices() async throws {
         let node = try await TestNode.start {

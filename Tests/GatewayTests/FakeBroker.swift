@@ -34,6 +34,8 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     var priorities: [String: RoomPriority] = [:]
     var maxSessions = 10_000
     var pauses = 0
+    /// The names of the cursors that were asked for.
+    var consumers: [[UInt8]] = []
     var wall: Timestamp { WallClock.now() }
     var publishTimestampShift: UInt64 = 0
 
@@ -105,6 +107,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
             nextError = nil
             return directives.append(.subscribed(token, room, .failure(error)))
         }
+        if !options.consumer.isEmpty { consumers.append(options.consumer) }
         if ownerless.contains(room.description) { return waiting.append((token, room.compacted(), options)) }
         let index = index(of: room)
         let isStored = policy(for: room).deliveryClass.isLogged

@@ -196,4 +196,17 @@ struct TransactionTests {
         #expect(client("SET a \(value)").hasPrefix("-ERR transaction too large"))
         await server.stop()
     }
+
+    @Test("An element that is moved into a watched list ends the transaction")
+    func movedIntoWatchedList() async throws {
+        let server = try await LocalRESPServer.start()
+        let (client, other) = (try RESPClient(server), try RESPClient(server))
+        #expect(other("RPUSH from a b c d") == ":4" && other("RPUSH to x") == ":1")
+        for move in ["LMOVE from to LEFT LEFT", "RPOPLPUSH from to", "BLMOVE from to LEFT LEFT 0"] {
+            #expect(client("WATCH to") == "OK" && other(move).count == 1)
+            #expect(client("MULTI") == "OK" && client("LLEN to") == "QUEUED")
+            #expect(client("EXEC") == "nil", "\(move)")
+        }
+        await server.stop()
+    }
 }

@@ -179,6 +179,20 @@ import Testing
         #expect(refusal(of: try token("{}", secret: "one"), by: TokenKeys(rules)) == nil)
     }
 
+    @Test("a token that names its key is accepted wherever that key stands in a large set")
+    func largeSet() throws {
+        func encoded(_ bytes: some Sequence<UInt8>) -> String {
+            String(decoding: Base64.url.encode(Array(bytes)), as: UTF8.self)
+        }
+        let rows = (1...9).map { #"{"kty":"oct","kid":"k\#($0)","k":"\#(encoded("secret \($0)".utf8))"}"# }
+        let keys = try keys(secret: "", file: #"{"keys":[\#(rows.joined(separator: ","))]}"#)
+        for number in 1...9 {
+            let signed = encoded(#"{"alg":"HS256","kid":"k\#(number)"}"#.utf8) + "." + encoded("{}".utf8)
+            let code = try Digest.hmacSHA256(key: Array("secret \(number)".utf8), message: Array(signed.utf8))
+            #expect(refusal(of: signed + "." + encoded(code), by: keys) == nil, "key \(number)")
+        }
+    }
+
     @Test("a public key is read however people paste it")
     func pastedKeys() throws {
         let pem = try signed("rsa.pem")

@@ -1,0 +1,67 @@
+import Broker
+import Hubs
+import OwnThread
+import PeerProtocol
+import Primitives
+import Rooms
+import Testing
+
+/// Subscribers whose positions the rooms keep.
+@Suite(.ownThread(nice: 5)) struct ConsumerTests {
+    private func start() throws -> MiniCluster {
+        let cluster = try MiniCluster()
+        cluster.tell([1: 3, 2: 3, 3: 3])
+        cluster.run(milliseconds: 2000)
+        return cluster
+    }
+
+    private func consumer(_ name: String, _ cluster: MiniCluster, on node: Int) -> MiniClient {
+        let client = MiniClient(cluster, on: node)
+        client.subscribe("jobs", SubscribeOptions(ackWindow: 10, consumer: Array(name.utf8)))
+        return client
+    }
+
+    @Test("of consumers that come at once, as many as fit get a cursor, and the others hear of the limit")
+    func burstAtLimit() throws {
+        let cluster = try start()
+        let first = consumer("first", cluster, on: 1)
+        first.publish("jobs", "1")
+        cluster.run(milliseconds: 1500)
+        MiniClient.deliver(cluster, [first])
+        let position = Position(epoch: try #require(try first.subscribed["jobs"]?.get()).epoch, offset: 1)
+        let (hub, room) = (cluster.broker(1).hub, RoomName("jobs"))
+        let partition = hub.settings.map.partition(of: room)
+        for number in 1..<PartitionState.cursorsPerRoom - 5 {
+            let update = CursorUpdate(room: room, consumer: Array("c\(number)".utf8), position: position)
+            hub.requests.append((hub.settings.map.shard(of: partition), .acknowledge(partition, update)))
+        }
+        cluster.run(milliseconds: 3000)
+        let burst = (0..<30).map { consumer("new\($0)", cluster, on: $0 % 3 + 1) }
+        cluster.run(milliseconds: 200)
+        MiniClient.deliver(cluster, burst)
+        let answers = burst.map { $0.subscribed["jobs"] }
+        #expect(answers.count { if case .success = $0 { true } else { false } } == 5)
+        #expect(answers.count { if case .failure(.tooManyCursors) = $0 { true } else { false } } == 25)
+    }
+
+    @Test("a consumer whose cursor is of a former epoch is told of the gap, and gets everything that exists")
+    func formerEpoch() throws {
+        let cluster = try start()
+        let node = try #require(cluster.owner(of: "jobs")) % 3 + 1
+        let publisher = MiniClient(cluster, on: node)
+        for number in 1...3 { publisher.publish("jobs", "\(number)") }
+        cluster.run(milliseconds: 50)
+        // What an owner says of a position that was stored before the room began anew.
+        cluster.change = { _, message in
+            guard case .fetched(var reply) = message else { return }
+            (reply.cursor, reply.isCursorOfFormerEpoch) = (2, true)
+            message = .fetched(reply)
+        }
+        let reader = consumer("phone", cluster, on: node)
+        cluster.run(milliseconds: 100)
+        MiniClient.deliver(cluster, [reader])
+        let answer = try #require(try reader.subscribed["jobs"]?.get())
+        #expect(answer.gap?.reason == .epoch && !answer.recovered)
+        #expect(reader.received["jobs"]?.map(\.text) == ["1", "2", "3"])
+    }
+}

@@ -1,0 +1,48 @@
+import Broker
+import Hubs
+import OwnThread
+import PeerProtocol
+import Primitives
+import Rooms
+import Testing
+
+/// What a node makes up for when a message, an owner or other nodes are lost.
+@Suite(.ownThread(nice: 5)) struct LossTests {
+    @Test("a publish that is lost on its way to the owner is sent again, although nothing follows it")
+    func lastPublish() throws {
+        let (cluster, clients) = try ChannelTests.start()
+        let client = clients[try #require(cluster.owner(of: "jobs")) % 3]
+        cluster.isLost = { _, _, message in if case .publish = message { true } else { false } }
+        let command = client.publish("jobs", "1")
+        cluster.run(milliseconds: 20)
+        cluster.heal()
+        cluster.run(milliseconds: 2500)
+        MiniClient.deliver(cluster, clients)
+        #expect(try client.published[command]?.get() != nil)
+    }
+
+    @Test("a blocked command that was given up while its node was away ends when the node is back")
+    func forgottenWait() throws {
+        let (cluster, clients) = try KeyTests.start()
+        let client = clients[try #require(cluster.keyOwner()) % 3]
+        client.execute("BLPOP jobs 0", waits: true)
+        cluster.run(milliseconds: 50)
+        let others = (1...3).filter { $0 != client.number }
+        for other in others { cluster.disconnect(client.number, other) }
+        cluster.run(milliseconds: 7000)
+        for other in others { cluster.connect(client.number, other) }
+        cluster.run(milliseconds: 3000)
+        MiniClient.deliver(cluster, clients)
+        #expect(client.served.count == 1 && client.served.values.allSatisfy { $0 == nil })
+    }
+
+    @Test("a node that reaches only half of the members is not ready")
+    func half() throws {
+        let cluster = try MiniCluster(nodes: 4)
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.broker(1).status().readiness == .ready)
+        for number in [3, 4] { cluster.kill(number) }
+        cluster.run(milliseconds: 1000)
+        #expect(cluster.broker(1).status().readiness == .cutOff(reached: 2, members: 4))
+    }
+}
