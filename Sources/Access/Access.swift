@@ -11,6 +11,7 @@ package enum Access {
         under rules: AccessRules
     ) -> PolicyRefusal? {
         if identity.isBackend || identity.hasRight(to: action, in: room) { return nil }
+        if action == .presence { return decide(identity, .read, room, under: rules) }
         if rules.knowsUsers {
             if let owners = room.owners {
                 let isOwner = !identity.user.isEmpty && owners.contains { $0.elementsEqual(identity.user) }

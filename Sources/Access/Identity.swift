@@ -63,6 +63,8 @@ package enum Action: Sendable {
     /// Subscribing, reading history, and keeping a place in it.
     case read
     case publish
+    /// Asking who is in the room. Whoever may read it may do this, too.
+    case presence
 }
 
 /// A right that a token gives in some rooms, whatever their namespaces say.

@@ -67,6 +67,8 @@ package struct BrokerStatus: Sendable {
     /// Groups whose replicas differ without a majority that says which of them are right.
     package var openDifferences: [GroupID]
     package var sessions: Int
+    /// The members of the rooms with presence that this shard owns.
+    package var presenceMembers: Int
     /// Gaps that subscribers were told about.
     package var gapsAnnounced: UInt64
     package var counters: BrokerCounters
@@ -141,6 +143,7 @@ extension Broker {
             differences: comparison.differences,
             openDifferences: comparison.open,
             sessions: hub.sessionCount,
+            presenceMembers: presenceMembers,
             gapsAnnounced: hub.gapsAnnounced,
             counters: counters,
             disk: context.disk,

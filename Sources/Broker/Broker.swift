@@ -40,7 +40,7 @@ package final class Broker: PeerMessageRouter {
     package unowned(unsafe) var directLog: (any DirectLog)?
     var ownWall: Timestamp
     var clock: ClusterClock
-    let begunAt: Instant
+    var begunAt: Instant { context.begunAt }
     /// This node's clock is wrong, and that was reported.
     var isSkewed = false
 
@@ -121,7 +121,6 @@ package final class Broker: PeerMessageRouter {
         comparison = ReplicaComparison(context)
         ownWall = wall
         clock = ClusterClock(now: now)
-        begunAt = now
         shardLoads = Array(repeating: ShardLoads(), count: settings.shards)
         lastLoadTurn = now
         nextPulse = now
@@ -501,6 +500,7 @@ package final class Broker: PeerMessageRouter {
             for row in list { context.relays[row.partition]?.note(node, term: row.term) }
 
         case .copies(let counts): copies.receive(counts)
+        case .presence(let partition, let message): receive(message, about: partition, from: node)
 
         // Between nodes. The node itself handles operators' requests.
         case .keepalive, .adminRequest, .adminReply: break
@@ -608,6 +608,7 @@ package final class Broker: PeerMessageRouter {
         case .control(let bytes): adoptControl(bytes)
         case .loads(let shard, let loads, let rooms): takeLoads(loads, rooms, of: shard)
         case .emptied(let shard): emptyShards.insert(shard)
+        case .presence(let partition, let message): receive(message, about: partition, from: settings.node)
         }
     }
 
@@ -636,6 +637,7 @@ package final class Broker: PeerMessageRouter {
         case .fetch(let hub, let fetch): context.relays[rooms: fetch.partition]?.fetch(fetch, hub: hub)
         case .acknowledge(let partition, let update, let isUrgent):
             context.relays[rooms: partition]?.acknowledge(update, isUrgent: isUrgent)
+        case .presence(let partition, let request): context.relays[rooms: partition]?.neededPresence.receive(request)
         }
     }
 

@@ -89,6 +89,13 @@ package struct BrokerSettings: Sendable {
     package var moveBytes = 128 << 10
     /// Nodes register their rooms within this time when there is a new owner, or a new link to it.
     package var registrationTime = Interval.seconds(5)
+    /// A node that was not heard for this long loses its members in rooms with presence. A link that was only reset is
+    /// back before.
+    package var presenceGrace: Interval { max(.seconds(3), suspectAfter * 2) }
+    /// A message about presence that is not answered for this long is sent again.
+    package var presenceResend = Interval.milliseconds(500)
+    /// How many more changes than two for each member may wait for a node, before it is told all members instead.
+    package var presenceBacklog = 65_536
     package var rebalanceInterval = Interval.seconds(2)
     /// A node whose link is younger than this gets a leadership only if no other node can take it.
     package var settleIn = Interval.seconds(3)
@@ -181,8 +188,8 @@ package struct BrokerSettings: Sendable {
     ///
     /// - 1: the formats of version 0.1.0.
     /// - 2: rooms end, messages are moved within the log, and nodes pass on commands and exchange their clock readings.
-    /// - 3: replicas that may lack something tell so when they vote, nodes report which copies are missing, and the
-    ///   cluster agrees on the settings that have to be the same everywhere.
+    /// - 3: replicas that may lack something tell so when they vote, nodes report which copies are missing, the
+    ///   cluster agrees on the settings that have to be the same everywhere, and owners know who is in their rooms.
     package static let supportedFeatureLevel: UInt16 = 3
 
     package enum KeyAck: Sendable {

@@ -205,4 +205,6 @@ package enum ShardMessage: Sendable {
     case loads(shard: Int, [PartitionLoad], [NameLoad])
     /// To the control group's shard: the sender has no replicas left.
     case emptied(shard: Int)
+    /// Between the owner and the relay of a partition, which are on the same shard.
+    case presence(PartitionID, PresenceMessage)
 }

@@ -8,6 +8,8 @@ final class RoomOwner: Owner {
     /// The rooms of the partition.
     var state: PartitionState
     private(set) lazy var audience = Audience(context.settings.channelNames)
+    /// Nil until a relay needs it in this term.
+    private(set) var presence: PresenceOwner?
     private var batch: CommandBatchWriter?
     private var reads = ConfirmedReads<(request: FetchRequest, node: NodeID)>()
     var histories = HistoryReads()
@@ -63,6 +65,7 @@ final class RoomOwner: Owner {
     override func began() { endings.interestWasLost(at: now) }
 
     override func ended() {
+        presence = nil
         audience = Audience(context.settings.channelNames)
         reads = ConfirmedReads()
         endings.ownershipEnded()
@@ -75,6 +78,7 @@ final class RoomOwner: Owner {
     func remove(_ node: NodeID) {
         endings.interestWasLost(at: now)
         audience.remove(node)
+        presence?.linkWasLost(to: node)
     }
 
     // MARK: Proposing
@@ -185,6 +189,12 @@ final class RoomOwner: Owner {
 
     // MARK: Subscribers
 
+    var neededPresence: PresenceOwner {
+        let made = presence ?? PresenceOwner(partition, context)
+        presence = made
+        return made
+    }
+
     func remove(_ node: NodeID, from room: RoomName) {
         if audience.remove(node, from: room) { state.delayVacancy(of: room, until: time) }
     }
@@ -263,6 +273,7 @@ final class RoomOwner: Owner {
     // MARK: Expired rooms and messages
 
     override func housekeep() {
+        presence?.tick()
         guard isServing, now >= nextCare else { return }
         nextCare = now + context.settings.raftTick
         if mayHouseOver {

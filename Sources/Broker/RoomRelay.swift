@@ -62,6 +62,8 @@ final class RoomRelay: Relay {
     private var lastPublish: Instant
     private var cursors = CursorBatch()
     private var cursorsDue: Instant?
+    /// Nil until a hub or the owner needs it.
+    private var presence: PresenceRelay?
 
     init(partition: PartitionID, context: ShardContext) {
         let relay = RelayID(rawValue: context.random.next())
@@ -73,6 +75,7 @@ final class RoomRelay: Relay {
     // MARK: Owner
 
     override func ownerFound() {
+        presence?.hangUp()
         for token in requests.tokens where requests[token]?.isRegistration == true { requests.remove(token) }
         // Registrations go first, because the owner only counts subscribers of registered rooms.
         for name in order { register(name) }
@@ -85,6 +88,7 @@ final class RoomRelay: Relay {
     }
 
     override func ownerLost() {
+        presence?.hangUp()
         patterns.ownerChanged()
         for name in order { rooms[name]?.state = .wanted }
         hasWanted = true
@@ -107,6 +111,7 @@ final class RoomRelay: Relay {
     private func isStored(_ room: RoomName) -> Bool { context.shared.namespaces.deliveryClass(of: room).isLogged }
 
     override func degraded() {
+        presence?.degraded()
         for name in order where rooms[name]?.isStored == false { answerWaiting(name) }
         for token in requests.tokens { fail(token, .noQuorum) }
     }
@@ -117,6 +122,7 @@ final class RoomRelay: Relay {
 
     override func tick() {
         super.tick()
+        presence?.tick()
         if owner != nil {
             askAgain()
             registerWanted()
@@ -455,6 +461,12 @@ final class RoomRelay: Relay {
     }
 
     // MARK: Subscribers and patterns
+
+    var neededPresence: PresenceRelay {
+        let made = presence ?? PresenceRelay(self)
+        presence = made
+        return made
+    }
 
     /// Changes the number of subscribers by `delta`. With `token` 0, nobody waits until the owner has noted it.
     func count(_ name: RoomName, hub: Int, delta: Int32, token: UInt64) {

@@ -16,6 +16,7 @@ final class ShardContext {
     let settings: BrokerSettings
     let hub: Hub
 
+    let begunAt: Instant
     var now: Instant
     /// The cluster's time, or the time of this node's own clock while there is no agreed time.
     var wall: Timestamp
@@ -71,6 +72,7 @@ final class ShardContext {
         self.settings = settings
         shared = settings.shared
         self.now = now
+        begunAt = now
         self.wall = wall
         hub = Hub(settings: settings.hub, now: now)
         random = Xoshiro256(seed: settings.seed)

@@ -11,7 +11,7 @@ package struct ClientCommand: Equatable, Sendable {
         case unsubscribe(channel: ArraySlice<UInt8>)
         case publish(PublishRequest)
         case history(HistoryRequest)
-        case presence(channel: ArraySlice<UInt8>)
+        case presence(channel: ArraySlice<UInt8>, PageRequest = PageRequest())
         case presenceStats(channel: ArraySlice<UInt8>)
         case rpc(method: ArraySlice<UInt8>, data: ArraySlice<UInt8>)
         /// A message without a reply. Its `id` is 0.
@@ -81,6 +81,8 @@ package struct SubscribeRequest: Equatable, Sendable {
     package var position = StreamPosition()
     /// If `position` cannot be continued, fail the subscription with 112 instead of starting at the end of the room.
     package var rejectsUnrecovered = false
+    /// Send who joins and leaves, if the channel announces that.
+    package var wantsJoinLeave = false
     /// JSON for the application.
     package var data: ArraySlice<UInt8> = []
     /// Our extension: at-least-once delivery with acknowledgements.

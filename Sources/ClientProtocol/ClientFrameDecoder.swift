@@ -120,7 +120,7 @@ private struct CommandReader {
         case "unsubscribe": set(.unsubscribe(channel: try onlyChannel(&reader)))
         case "publish": set(.publish(try PublishRequest.read(&reader, limits: limits)))
         case "history": set(.history(try history(&reader)))
-        case "presence": set(.presence(channel: try onlyChannel(&reader)))
+        case "presence": set(try presence(&reader))
         case "presence_stats": set(.presenceStats(channel: try onlyChannel(&reader)))
         case "rpc":
             let (method, data) = try rpc(&reader)
@@ -245,6 +245,7 @@ private struct CommandReader {
                     }
                 }
                 if isPresent { request.acknowledgement = acknowledgement }
+            case "join_leave": request.wantsJoinLeave = try reader.boolean()
             case "tf": if try !reader.isUnused() { request.unsupported.append("tf") }
             case "type": if try !reader.isUnused() { request.unsupported.append("type") }
             case "flag": request.rejectsUnrecovered = SubscribeRequest.rejectsUnrecovered(try reader.number())
@@ -274,6 +275,20 @@ private struct CommandReader {
         }
         requireChannel(request.channel, &reader)
         return request
+    }
+
+    private func presence(_ reader: inout FieldReader) throws(JSONError) -> ClientCommand.Method {
+        var channel: ArraySlice<UInt8> = []
+        var page = PageRequest()
+        let limits = limits
+        try reader.object { (reader, name) throws(JSONError) in
+            switch name {
+            case "channel": channel = try reader.channel(limit: limits.channel)
+            default: try page.member(name, &reader)
+            }
+        }
+        requireChannel(channel, &reader)
+        return .presence(channel: channel, page)
     }
 
     private func acknowledge(_ reader: inout FieldReader) throws(JSONError) -> ClientCommand.Method {

@@ -42,7 +42,7 @@ struct ProtobufCommandReader {
             return .subscribe(request)
         case 6: return .unsubscribe(channel: try onlyChannel(message))
         case 7: return .publish(try publish(message))
-        case 8: return .presence(channel: try onlyChannel(message))
+        case 8: return .presence(channel: try onlyChannel(message), try page(message))
         case 9: return .presenceStats(channel: try onlyChannel(message))
         case 10: return .history(try history(message))
         case 11: return .ping
@@ -161,6 +161,7 @@ struct ProtobufCommandReader {
             case 6: request.position.epoch = epoch(field)
             case 7: request.position.offset = number(field)
             case 8: request.data = bytes(field)
+            case 11: request.wantsJoinLeave = boolean(field)
             case 13: if !bytes(field).isEmpty { request.unsupported.append("tf") }
             case 14: request.rejectsUnrecovered = SubscribeRequest.rejectsUnrecovered(number(field))
             case 15: if number(field) != 0 { request.unsupported.append("type") }
@@ -180,6 +181,19 @@ struct ProtobufCommandReader {
             }
         }
         return request
+    }
+
+    private mutating func page(_ message: ArraySlice<UInt8>) throws(ClientFrameError) -> PageRequest {
+        var page = PageRequest()
+        var reader = ProtobufReader(message)
+        while let field = try reader.next() {
+            switch field.number {
+            case 1001: if let cursor = PageRequest.cursor(text(field)) { page.cursor = cursor } else { isBad = true }
+            case 1002: page.limit = Int(number(field, limit: UInt64(Int32.max)))
+            default: break
+            }
+        }
+        return page
     }
 
     private mutating func publish(_ message: ArraySlice<UInt8>) throws(ClientFrameError) -> PublishRequest {

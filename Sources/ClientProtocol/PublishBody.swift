@@ -16,33 +16,62 @@ extension ServerAPI {
         _ body: ArraySlice<UInt8>,
         limits: ClientProtocolLimits = ClientProtocolLimits()
     ) throws(BodyRefusal) -> PublishRequest {
+        var fields = PublishFields(limits: limits)
+        try readBody(body, limits, example: #"{"channel":"news","data":"hello"}"#) { (name, reader) throws(JSONError) in
+            try fields.take(name, &reader)
+        }
+        return try fields.finish().get()
+    }
+
+    static let channelForm = "the name of a room, a text of 1 to 255 bytes without control characters"
+
+    /// Reads a body that is one JSON object. `take` must read exactly one value per call.
+    static func readBody(
+        _ body: ArraySlice<UInt8>,
+        _ limits: ClientProtocolLimits,
+        example: StaticString,
+        _ take: (MemberName, inout FieldReader) throws(JSONError) -> Void
+    ) throws(BodyRefusal) {
         // Some Windows editors write a byte order mark, which RFC 8259, 8.1 allows readers to ignore.
         let body = body.starts(with: [0xEF, 0xBB, 0xBF]) ? body.dropFirst(3) : body
-        return try body.withUnsafeBytes { raw -> Result<PublishRequest, BodyRefusal> in
-            if let problem = wholeProblem(raw) { return .failure(BodyRefusal(isJSON: false, message: problem)) }
+        let problem = body.withUnsafeBytes { raw -> String? in
+            if let problem = wholeProblem(raw, example) { return problem }
             var reader = FieldReader(raw, frame: body, from: 0, depthLimit: limits.depth)
-            var fields = PublishFields(limits: limits)
             do throws(JSONError) {
-                try reader.object { (reader, name) throws(JSONError) in try fields.take(name, &reader) }
+                try reader.object { (reader, name) throws(JSONError) in try take(name, &reader) }
                 try reader.scanner.expectEnd()
+                return nil
             } catch {
-                return .failure(BodyRefusal(isJSON: false, message: error.text(in: raw)))
+                return error.text(in: raw)
             }
-            return fields.finish()
-        }.get()
+        }
+        if let problem { throw BodyRefusal(isJSON: false, message: problem) }
+    }
+
+    /// Names that other APIs use for the same fields.
+    private static let synonyms = [
+        "room": "channel", "topic": "channel", "message": "data", "content": "data", "payload": "data", "text": "data",
+        "key": "idempotency_key", "ttl": "ttl_ms",
+    ]
+
+    static func unknown(_ name: String, among fields: [String]) -> String {
+        let near =
+            NearestName.find(name, among: fields)
+            ?? synonyms[name.lowercased()].flatMap { fields.contains($0) ? $0 : nil }
+        let help = near.map { "did you mean \($0)?" } ?? "there are " + fields.joined(separator: ", ")
+        return "unknown field \"\(name.prefix(40))\": \(help)"
     }
 
     /// Describes the problem of a body that does not start like a JSON object.
-    private static func wholeProblem(_ raw: UnsafeRawBufferPointer) -> String? {
-        let example = #"a JSON object such as {"channel":"news","data":"hello"}"#
+    private static func wholeProblem(_ raw: UnsafeRawBufferPointer, _ example: StaticString) -> String? {
         guard let start = raw.firstIndex(where: { ![0x20, 0x09, 0x0A, 0x0D].contains($0) }) else {
-            return "the body is empty: it must be \(example)"
+            return "the body is empty: it must be a JSON object such as \(example)"
         }
         if raw[start] == UInt8(ascii: "{"), raw.count < start + 2 || raw[start + 1] != 0 { return nil }
         if [0, 0xFE, 0xFF].contains(raw[0]) || raw.count > 1 && raw[1] == 0 {
             return "the body is UTF-16 or UTF-32: send it as UTF-8"
         }
-        return "the body must be \(example)"
+        return "the body must be a JSON object such as \(example)"
     }
 
     /// Returns the message of `{"error":{"code":…,"message":…}}`, which is the body of every refusal on the gateway's
@@ -67,7 +96,7 @@ extension ServerAPI {
 private struct PublishFields {
     /// The supported fields and their types. Centrifugo's API has all of them except `ttl_ms` and `producer`.
     private static let known: [(name: StaticString, form: String)] = [
-        ("channel", "the name of a room, a text of 1 to 255 bytes without control characters"),
+        ("channel", ServerAPI.channelForm),
         ("data", "JSON with at most 64 levels"),
         ("b64data", "a text in base64, with padding"),
         ("idempotency_key", "a text of at most 255 bytes"),
@@ -78,11 +107,6 @@ private struct PublishFields {
         ("delta", "true or false"),
         ("version", "a whole number"),
         ("version_epoch", "a text"),
-    ]
-    /// Names that other APIs use for the same fields.
-    private static let synonyms = [
-        "room": "channel", "topic": "channel", "message": "data", "content": "data", "payload": "data", "text": "data",
-        "key": "idempotency_key", "ttl": "ttl_ms",
     ]
 
     private let limits: ClientProtocolLimits
@@ -97,7 +121,7 @@ private struct PublishFields {
     mutating func take(_ name: MemberName, _ reader: inout FieldReader) throws(JSONError) {
         guard let known = PublishFields.known.first(where: { $0.name ~= name }) else {
             let fields = PublishFields.known.map { $0.name.description }
-            note(PublishFields.unknown(String(decoding: reader.text(name), as: UTF8.self), fields))
+            note(ServerAPI.unknown(String(decoding: reader.text(name), as: UTF8.self), among: fields))
             return try reader.skip()
         }
         reader.scanner.skipWhitespace()
@@ -129,20 +153,12 @@ private struct PublishFields {
         while let token = try scanner.nextMember() {
             let name = String(decoding: scanner.text(token), as: UTF8.self)
             let fields = ["id", "epoch", "seq"]
-            if !fields.contains(name) { note("producer: " + PublishFields.unknown(name, fields)) }
+            if !fields.contains(name) { note("producer: " + ServerAPI.unknown(name, among: fields)) }
             _ = try scanner.value()
         }
     }
 
     private mutating func note(_ text: String) { if problem == nil { problem = text } }
-
-    private static func unknown(_ name: String, _ fields: [String]) -> String {
-        let near =
-            NearestName.find(name, among: fields)
-            ?? synonyms[name.lowercased()].flatMap { fields.contains($0) ? $0 : nil }
-        let help = near.map { "did you mean \($0)?" } ?? "there are " + fields.joined(separator: ", ")
-        return "unknown field \"\(name.prefix(40))\": \(help)"
-    }
 
     func finish() -> Result<PublishRequest, BodyRefusal> {
         var request = request

@@ -147,16 +147,25 @@ package enum ReplyEncoder {
         }
     }
 
-    /// Each `client` id may occur only once.
+    /// Each `client` id may occur only once. As our extension, `cursor` says where the list goes on.
     package static func appendPresence(
         id: UInt32,
         _ clients: [ClientInfo],
+        cursor: UInt64? = nil,
         as format: ClientFormat = .json,
         to out: inout [UInt8]
     ) {
-        reply(id, "presence", 9, format, &out) { fields, out in
-            fields.map("presence", 1, clients, key: \.client, &out) { info, fields, out in info.write(&fields, &out) }
-        }
+        reply(id, "presence", 9, format, &out) { fields, out in writePresence(clients, cursor: cursor, &fields, &out) }
+    }
+
+    static func writePresence(
+        _ clients: [ClientInfo],
+        cursor: UInt64?,
+        _ fields: inout MessageWriter,
+        _ out: inout [UInt8]
+    ) {
+        fields.map("presence", 1, clients, key: \.client, &out) { info, fields, out in info.write(&fields, &out) }
+        if let cursor { fields.epoch("cursor", 1001, cursor, &out) }
     }
 
     package static func appendPresenceStats(
@@ -167,9 +176,14 @@ package enum ReplyEncoder {
         to out: inout [UInt8]
     ) {
         reply(id, "presence_stats", 10, format, &out) { fields, out in
-            fields.number("num_clients", 1, clients, &out)
-            fields.number("num_users", 2, users, &out)
+            writePresenceStats(clients: clients, users: users, &fields, &out)
         }
+    }
+
+    static func writePresenceStats(clients: UInt64, users: UInt64, _ fields: inout MessageWriter, _ out: inout [UInt8])
+    {
+        fields.number("num_clients", 1, clients, &out)
+        fields.number("num_users", 2, users, &out)
     }
 
     /// `data` is JSON. Omitted if empty.

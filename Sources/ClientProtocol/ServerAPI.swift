@@ -79,7 +79,7 @@ package enum ServerAPI {
 
     package static func appendError(_ error: ClientError, to out: inout [UInt8]) { answer("error", &out, error.write) }
 
-    private static func answer(_ name: StaticString, _ out: inout [UInt8], _ body: MessageWriter.Body) {
+    static func answer(_ name: StaticString, _ out: inout [UInt8], _ body: MessageWriter.Body) {
         var answer = MessageWriter(.json, &out)
         // No field number is needed, because the server API only uses JSON.
         answer.message(name, 0, &out, body)

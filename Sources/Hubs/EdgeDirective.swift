@@ -30,6 +30,9 @@ package enum EdgeDirective: Sendable {
     case gap(SessionID, HubRoomID, Gap)
     /// The server has ended the subscription (insufficient state). The client may subscribe again.
     case resubscribe(SessionID, RoomName)
+    /// Members have joined or left a room that these sessions watch.
+    case presenceChanged(RoomName, [PresenceEvent], for: [SessionID])
+    case presenceAnswered(RequestToken, Result<PresencePage, PresenceError>)
 
     // For the shim.
     /// The result of a unit.

@@ -282,6 +282,7 @@ extension Hub {
     func remove(_ slot: UInt32, _ room: HubRoomID) {
         guard let row = table.row(slot, room) else { return }
         forgetWaiting(slot, room)
+        if !present.isEmpty { depart(slot, room) }
         guard table.unsubscribe(slot, row) else { return noteUntold(room) }
         let state = table[room]
         ask(.unregister(hub: settings.shard, state.partition, state.name, count: state.told), state.partition)

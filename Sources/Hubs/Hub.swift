@@ -39,6 +39,8 @@ package final class Hub {
     var counting: [UInt64: (token: RequestToken, room: RoomName, options: SubscribeOptions)] = [:]
     var patterns = PatternSubscriptions()
     var channelQueries: [UInt64: ChannelGathering] = [:]
+    /// Only rooms with presence have an entry.
+    var present: [HubRoomID: PresentSessions] = [:]
 
     var classChanges: [ClassChange] = []
     /// When to look at them next.
@@ -108,6 +110,8 @@ package final class Hub {
         case .roomReset(let room): reset(room)
         case .counted(let token): counted(token)
         case .channelReply(let token, let partition, let result): gather(token, partition, result)
+        case .presenceChanged(let room, let serial, let events): presenceChanged(room, serial: serial, events)
+        case .presenceAnswered(let token, let result): directives.append(.presenceAnswered(token, result))
         }
     }
 

@@ -20,6 +20,9 @@ package enum HubMessage: Sendable {
     case roomReset(RoomName)
     case counted(token: UInt64)
     case channelReply(token: UInt64, PartitionID, Result<ChannelReply, RequestError>)
+    /// Members have joined or left a room that the hub watches under this serial number.
+    case presenceChanged(RoomName, serial: UInt64, [PresenceEvent])
+    case presenceAnswered(RequestToken, Result<PresencePage, PresenceError>)
     /// The result of a unit, for the shim.
     case keys(RequestToken, Result<KeyOutcome, RequestError>)
     /// The reply to a blocked command, for the shim.

@@ -28,6 +28,7 @@ package enum RoomRequest: Sendable {
     case fetch(hub: Int, Fetch)
     /// Stores the position of a named consumer: a little later, together with others, unless it is urgent.
     case acknowledge(PartitionID, CursorUpdate, isUrgent: Bool = false)
+    case presence(PartitionID, PresenceRequest)
 
     /// A read from a room's owner.
     package struct Fetch: Sendable {

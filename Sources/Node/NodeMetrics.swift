@@ -245,6 +245,9 @@ package enum NodeMetrics {
             ) { $0.missingCopies.map(Double.init) },
             .gauge("rooms", "Stored rooms in the copies here.") { $0.partitions.sum(\.rooms) },
             .gauge("rooms_bytes", "About what their retained messages take.") { $0.partitions.sum(\.roomBytes) },
+            .gauge("presence_members", "Members of the rooms with presence that are owned here.") {
+                $0.presenceMembers
+            },
             // There are no skews until the cluster has agreed on a time.
             Metric("clock_skew_seconds", .gauge, "How far the node's clock is ahead of the cluster's time.") {
                 ($0.first?.clockSkews.first).map { Double($0.milliseconds) / 1000 }

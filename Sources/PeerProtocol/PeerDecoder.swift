@@ -124,6 +124,9 @@ struct PeerDecoder {
             let partition = try partition()
             let token = try reader.readVarint()
             return .channelReply(partition, token: token, try channelReply())
+        case .presence:
+            let partition = try partition()
+            return .presence(partition, try presenceMessage())
         }
     }
 

@@ -83,6 +83,7 @@ enum PeerTag: UInt8 {
     case outvoted = 53
     case settings = 54
     case patternChanges = 60
+    case presence = 70
 
     /// Whether the decoded message keeps slices of the frame's bytes.
     var keepsSlices: Bool {
@@ -94,7 +95,7 @@ enum PeerTag: UInt8 {
         case .raft, .published, .publishRefused, .owners, .keepalive, .snapshotProgress, .snapshotRequest,
             .keyResults, .keyReadReply, .keyServed, .patterns, .noted, .received, .retireRequest, .retire,
             .controlRequest, .controlReply, .standing, .loads, .adminRequest, .adminReply, .pulse, .trackKeys,
-            .keysChanged, .copies, .digestRequest, .digest, .outvoted, .settings, .patternChanges:
+            .keysChanged, .copies, .digestRequest, .digest, .outvoted, .settings, .patternChanges, .presence:
             false
         }
     }

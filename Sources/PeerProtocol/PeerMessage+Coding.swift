@@ -77,6 +77,7 @@ extension PeerMessage {
         case .received: .received
         case .channelQuery: .channelQuery
         case .channelReply: .channelReply
+        case .presence: .presence
         case .retireRequest: .retireRequest
         case .retire: .retire
         case .controlRequest: .controlRequest
@@ -214,6 +215,9 @@ extension PeerMessage {
             writer.write(partition)
             writer.writeVarint(token)
             writer.write(reply)
+        case .presence(let partition, let message):
+            writer.write(partition)
+            writer.write(message)
         }
     }
 }

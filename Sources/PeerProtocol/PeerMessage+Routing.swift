@@ -94,6 +94,7 @@ extension PeerMessage {
         case .received(let partition, _, _): partition
         case .channelQuery(let partition, _, _): partition
         case .channelReply(let partition, _, _): partition
+        case .presence(let partition, _): partition
         }
     }
 

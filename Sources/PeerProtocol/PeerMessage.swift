@@ -100,6 +100,9 @@ package enum PeerMessage: Equatable, Sendable {
     case channelQuery(PartitionID, token: UInt64, ChannelQuery)
     case channelReply(PartitionID, token: UInt64, ChannelReply)
 
+    /// About the members of the partition's rooms, between its owner and a relay. Since feature level 3.
+    case presence(PartitionID, PresenceMessage)
+
     /// An owned partition, and the term in which the sender became its owner.
     package struct Ownership: Equatable, Sendable {
         package var partition: PartitionID

@@ -146,7 +146,9 @@ final class CentrifugoSession: ClientSession {
         case .publish(let request): publish(id, request)
         case .history(let request): history(id, request)
         case .acknowledge(let channel, let position): acknowledge(id, RoomName(channel), position)
-        case .presence, .presenceStats, .rpc: reply(id, .notAvailable)
+        case .presence(let channel, let page): presence(id, RoomName(channel), page)
+        case .presenceStats(let channel): presence(id, RoomName(channel), nil)
+        case .rpc: reply(id, .notAvailable)
         case .refresh where edge.configuration.tokens == nil, .subRefresh where edge.configuration.tokens == nil:
             reply(id, .notAvailable)
         case .refresh(let token): refresh(id, token)
@@ -311,6 +313,7 @@ final class CentrifugoSession: ClientSession {
         // This closes the session if the reply found no room in the queue.
         release()
         guard !hasEnded else { return }
+        for room in connecting.rooms { appear(in: room.name) }
         if pausedFrame != nil { edge.resume(self) }
         beginHeartbeat()
     }
@@ -389,6 +392,7 @@ final class CentrifugoSession: ClientSession {
             if let gap = success.gap { send(gap, name.bytes, epoch: success.epoch) }
         }
         deliver(success.publications[...], room: success.room)
+        appear(in: name)
     }
 
     // MARK: Subscribe
@@ -435,6 +439,7 @@ final class CentrifugoSession: ClientSession {
         if !membership.details.info.isEmpty { hasRoomInfo = true }
         membership.recovers = request?.recover == true
         membership.rejectsUnrecovered = request?.rejectsUnrecovered == true
+        membership.wantsJoinLeave = request?.wantsJoinLeave == true
         if let wanted = request?.acknowledgement {
             let most = edge.configuration.ackWindow
             let window = wanted.window == 0 ? most : min(wanted.window, most)
@@ -464,6 +469,7 @@ final class CentrifugoSession: ClientSession {
             if let gap = success.gap { send(gap, name.bytes, epoch: success.epoch) }
             send { ReplyEncoder.appendSubscribe(id: id, answer, as: format, to: &$0) }
             dataWasSent(of: name)
+            appear(in: name)
             deliver(rest, room: success.room)
         case .failure(let error):
             memberships.removeAll { $0.name == name }

@@ -14,10 +14,14 @@ extension ClientEdge {
 
     /// Returns why a client may not read a room (subscribe, see its history, or keep a cursor), or nil if it may.
     func readRefusal(of room: RoomName, by identity: Identity) -> ClientError? {
+        refusal(of: .read, in: room, by: identity)
+    }
+
+    func refusal(of action: Action, in room: RoomName, by identity: Identity) -> ClientError? {
         let rules = namespaces[namespaces.row(of: room)]
-        guard let reason = Access.decide(identity, .read, room, under: rules.access) else { return nil }
+        guard let reason = Access.decide(identity, action, room, under: rules.access) else { return nil }
         metrics.refuse(reason)
-        audit(.read, room, by: identity, refusal: reason)
+        audit(action, room, by: identity, refusal: reason)
         return .permissionDenied
     }
 

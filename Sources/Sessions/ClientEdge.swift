@@ -48,7 +48,7 @@ package final class ClientEdge {
     private var freeIndices: [UInt32] = []
     /// Indexed by the slot of the session at the broker.
     private var sessions: ContiguousArray<ClientSession?> = []
-    /// HTTP connections that publish, by the slot of their session at the broker.
+    /// HTTP connections that call the server API, by the slot of their session at the broker.
     private var publishers: [UInt32: HTTPExchange] = [:]
     /// The number of connections that were only accepted to refuse their requests.
     private var refused = 0
@@ -73,10 +73,12 @@ package final class ClientEdge {
     /// The last message that was sent to a single connection. Other connections may get the same one, for example with
     /// acknowledgements.
     private var lastDelivered: EncodedPublication?
+    var presencePushes = PresencePushes()
 
     private var resumable: [ClientSession] = []
     private var closing: [(session: ClientSession, disconnect: Disconnect)] = []
     private var chance: Xoshiro256
+    private lazy var clientSeed = (high: loop.randomNumber(), low: loop.randomNumber())
 
     package init(configuration: GatewayConfiguration, loop: any EdgeLoop, broker: any EdgeBroker) {
         precondition(configuration.pingInterval > .zero && configuration.pingTimeout > .zero)
@@ -176,7 +178,7 @@ package final class ClientEdge {
         calledBroker()
     }
 
-    /// Opens a session for an HTTP connection that publishes.
+    /// Opens a session for an HTTP connection that calls the server API.
     func beginPublishing(_ exchange: HTTPExchange) -> SessionID? {
         guard let session = broker.openSession() else { return nil }
         publishers[session.slot] = exchange
@@ -204,9 +206,13 @@ package final class ClientEdge {
     }
 
     /// Returns the session if it is still open.
-    private func session(_ id: SessionID) -> ClientSession? {
+    func session(_ id: SessionID) -> ClientSession? {
         guard Int(id.slot) < sessions.count, let found = sessions[Int(id.slot)], found.id == id else { return nil }
         return found
+    }
+
+    private func publisher(_ id: SessionID) -> HTTPExchange? {
+        publishers[id.slot].flatMap { $0.session == id ? $0 : nil }
     }
 
     /// Ends the sessions of users whose tokens are revoked, and refuses these tokens from here on.
@@ -246,6 +252,7 @@ package final class ClientEdge {
             if next < .distantFuture { arm(connection, at: next) }
         }
         resumeWaiting()
+        if !presencePushes.isEmpty { catchUpOnPresence() }
         if !leaving.isEmpty { letGo() }
         finishInput()
     }
@@ -337,8 +344,8 @@ package final class ClientEdge {
             if let session = session(token.session) {
                 session.published(token.command, result)
                 session.answered()
-            } else if let publisher = publishers[token.session.slot], publisher.session == token.session {
-                publisher.published(token.command, result)
+            } else {
+                publisher(token.session)?.take(.published(result), to: token.command)
             }
         case .subscribed(let token, let room, let result):
             guard let session = session(token.session), session.settle(token.command, room) else { return }
@@ -349,6 +356,14 @@ package final class ClientEdge {
             session.answered()
         case .gap(let id, let room, let gap): session(id)?.announce(gap, record(of: room), room)
         case .resubscribe(let id, let room): session(id)?.resubscribe(room)
+        case .presenceChanged(let room, let events, let watchers): announce(events, in: room, to: watchers)
+        case .presenceAnswered(let token, let result):
+            if let session = session(token.session) as? CentrifugoSession {
+                session.presenceAnswered(token.command, result)
+                session.answered()
+            } else {
+                publisher(token.session)?.take(.presence(result), to: token.command)
+            }
         // For the shim.
         case .keys, .served, .keysChanged, .received, .patternSubscribed, .patternMessage, .channels: break
         }
@@ -451,10 +466,18 @@ package final class ClientEdge {
     }
 
     /// Returns 128 random bits in the form of a UUID (RFC 9562, version 4).
-    func makeClientID() -> [UInt8] {
+    func makeClientID() -> [UInt8] { ClientEdge.uuid(loop.randomNumber(), loop.randomNumber()) }
+
+    /// Returns an id that is the same each time, for a connection that does not keep one.
+    func clientID(of session: SessionID) -> [UInt8] {
+        let number = UInt64(session.slot) << 32 | UInt64(session.generation)
+        return ClientEdge.uuid(SplitMix64.mix(clientSeed.high ^ number), SplitMix64.mix(clientSeed.low ^ number))
+    }
+
+    private static func uuid(_ high: UInt64, _ low: UInt64) -> [UInt8] {
         let digits = Array("0123456789abcdef".utf8)
-        let high = loop.randomNumber() & ~0xF000 | 0x4000
-        let low = loop.randomNumber() & ~(3 << 62) | 1 << 63
+        let high = high & ~0xF000 | 0x4000
+        let low = low & ~(3 << 62) | 1 << 63
         var text: [UInt8] = []
         text.reserveCapacity(36)
         for (word, dashes) in [(high, [8, 12]), (low, [0, 4])] {

@@ -29,6 +29,8 @@ class ClientSession {
         var isPromised = false
         /// The client has shown a token for this room, which may have been the only reason to let it in.
         var hasToken = false
+        /// The client has asked to be told who joins and leaves.
+        var wantsJoinLeave = false
         /// What the client's token says of it in this room.
         var details: RoomDetails
         /// When the client needs a new token for this room, in milliseconds since 1970. Nil: never.
@@ -326,6 +328,9 @@ class ClientSession {
     @discardableResult
     private final func forget(_ room: HubRoomID) -> UInt64? {
         pausedRooms.removeAll { $0 == room }
+        if !edge.presencePushes.isEmpty, let name = edge.rooms[room]?.name {
+            edge.presencePushes.cancel(RoomName(name), of: id)
+        }
         guard let backlog else { return nil }
         let before = backlog.bytes
         defer { edge.metrics.queuedBytes -= before - backlog.bytes }

@@ -25,6 +25,10 @@ package protocol EdgeBroker: AnyObject {
     /// Answered by `.history`.
     func history(_ token: RequestToken, room: RoomName, since: Position?, limit: Int, reverse: Bool)
     func acknowledge(_ session: SessionID, room: RoomName, position: Position) throws(RequestError)
+    /// Makes a subscribed session a member of the room. If it `watches`, it is named in `.presenceChanged`.
+    func enter(_ session: SessionID, room: RoomName, as member: PresenceMember, watches: Bool)
+    /// Answered by `.presenceAnswered`.
+    func presence(_ token: RequestToken, query: PresenceQuery)
 
     /// The connection's queue is empty. Its paused rooms catch up from the log.
     func sessionWritable(_ session: SessionID)

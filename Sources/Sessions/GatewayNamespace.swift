@@ -25,8 +25,27 @@ package struct GatewayNamespace: Sendable, Equatable {
     package var compression = false
     /// The heartbeat of connections that subscribe to these rooms, if it is tighter than their own.
     package var heartbeat: Heartbeat?
+    package var presence = PresenceRules()
 
     package init(prefix: [UInt8] = []) { self.prefix = prefix }
+}
+
+/// What clients learn of each other in the rooms of a namespace.
+package struct PresenceRules: Sendable, Equatable {
+    /// Questions about who is in a room are answered.
+    package var answers: Bool
+    /// Subscribers that ask for it are told who joins and leaves.
+    package var announces: Bool
+    /// They need not ask for it.
+    package var announcesToAll: Bool
+
+    package init(answers: Bool = false, announces: Bool = false, announcesToAll: Bool = false) {
+        self.answers = answers
+        self.announces = announces
+        self.announcesToAll = announcesToAll
+    }
+
+    var hasMembers: Bool { answers || announces }
 }
 
 /// How often a connection is pinged, and how long its pong may take.

@@ -5,13 +5,13 @@ import Primitives
 import Rooms
 import WebSocket
 
-/// The HTTP requests of one connection: any number of publishes, or an upgrade to a WebSocket.
+/// The HTTP requests of one connection: any number of calls of the server API, or an upgrade to a WebSocket.
 final class HTTPExchange {
     private enum Phase {
         /// Waits for the head of a request. `isFirst` means that nothing was received yet, `isResting` that the last
         /// request is finished.
         case head(isFirst: Bool, isResting: Bool)
-        /// Waits for the body of a publish.
+        /// Waits for the body of a call.
         case body(HTTPBodyReader)
         /// Waits for the broker's answer. Nothing is read in the meantime.
         case answering
@@ -19,7 +19,7 @@ final class HTTPExchange {
 
     private static let centrifugoPath = "/connection/websocket"
     private static let plainPath = "/ws"
-    private static let publishPath = "/api/publish"
+    private static let apiPaths = ServerMethod.allCases.map { (method: $0, path: "/api/" + $0.rawValue) }
 
     private unowned let connection: ClientConnection
     private let edge: ClientEdge
@@ -29,18 +29,16 @@ final class HTTPExchange {
     private var parser: HTTPRequestParser
     /// When the current request, or the pause between two requests, must be over.
     private var deadline: Instant
-    /// The session at the broker for this connection's publishes.
+    /// The session at the broker for this connection's calls.
     private(set) var session: SessionID?
-    /// The remaining allowance of the namespaces' publish rates.
-    private var allowance = PublishAllowance()
-    /// The number of the last publish. A late answer to a former one is recognized by it.
-    private var lastPublish: UInt64 = 0
+    private var calls: ServerCalls
 
     /// The connection has ended. An answer that comes later has no effect.
     private var isOver = false
 
     // State of the current request.
     private var head: HTTPRequestHead?
+    private var method = ServerMethod.publish
     /// The request had the API key.
     private var isTrusted = false
     /// The address of the client whose body is being read, if it is audited.
@@ -50,6 +48,7 @@ final class HTTPExchange {
     init(_ connection: ClientConnection) {
         self.connection = connection
         edge = connection.edge
+        calls = ServerCalls(edge)
         parser = HTTPRequestParser(byteLimit: edge.configuration.httpHead)
         deadline = edge.now + edge.configuration.handshakeTimeout
         edge.arm(connection, at: deadline)
@@ -142,10 +141,16 @@ final class HTTPExchange {
         }
         if head.method == .options { return answerOptions(head) }
         if isUpgrade { return upgrade(head) }
-        guard head.isPath(HTTPExchange.publishPath) else {
-            return refuse(.notFound, "no such address: there are /connection/websocket, /ws and POST /api/publish")
+        guard let method = HTTPExchange.method(of: head) else {
+            let paths = HTTPExchange.apiPaths.map(\.path).joined(separator: ", ")
+            return refuse(.notFound, "no such address: there are /connection/websocket, /ws and POST \(paths)")
         }
-        beginPublish(head)
+        self.method = method
+        beginCall(head)
+    }
+
+    private static func method(of head: HTTPRequestHead) -> ServerMethod? {
+        apiPaths.first { head.isPath($0.path) }?.method
     }
 
     /// Returns whether the web page that sent the request, if any, may use this node. This also protects nodes that
@@ -163,7 +168,7 @@ final class HTTPExchange {
     /// `OPTIONS /` as a health check.
     private func answerOptions(_ head: HTTPRequestHead) {
         let methods: String
-        if head.isPath(HTTPExchange.publishPath) {
+        if HTTPExchange.method(of: head) != nil {
             methods = "POST, OPTIONS"
         } else if head.isPath(HTTPExchange.centrifugoPath) || head.isPath(HTTPExchange.plainPath) {
             methods = "GET, HEAD, OPTIONS"
@@ -187,7 +192,7 @@ final class HTTPExchange {
 
     // MARK: The server API
 
-    private func beginPublish(_ head: HTTPRequestHead) {
+    private func beginCall(_ head: HTTPRequestHead) {
         let limit = edge.configuration.httpBody
         guard head.method == .post else {
             return refuse(.methodNotAllowed, "POST only", headers: [("Allow", "POST, OPTIONS")])
@@ -259,7 +264,7 @@ final class HTTPExchange {
                 phase = .body(reader)
                 return consumed > 0 ? consumed : nil
             }
-            publish(body)
+            call(body)
             return consumed
         } catch {
             refuse(error.status, error.reason)
@@ -267,82 +272,39 @@ final class HTTPExchange {
         }
     }
 
-    private func publish(_ body: [UInt8]) {
-        let request: PublishRequest
+    private func call(_ body: [UInt8]) {
+        let call: ServerCall
         do throws(BodyRefusal) {
-            request = try ServerAPI.decodePublish(body[...], limits: edge.protocolLimits)
+            call = try ServerAPI.decode(method, body[...], limits: edge.protocolLimits)
         } catch {
             // Centrifugo also answers invalid JSON with an HTTP status.
             if !error.isJSON { responseForm.hasErrorsInBody = false }
             return answer(.badRequest, error.error)
         }
-        let room = RoomName(request.channel)
-        if let error = refusal(ofUnsupported: request.unsupported.map(\.description), room) {
-            return answer(.badRequest, error)
-        }
         var identity = Identity(isBackend: isTrusted)
         identity.address = sender
-        if let refusal = edge.publishRefusal(of: room, bytes: request.data.count, by: identity, &allowance) {
-            return answer(refusal.status, refusal.error)
-        }
         if session == nil { session = edge.beginPublishing(self) }
         guard let session else { return answer(.serviceUnavailable, .tooManyRequests) }
         phase = .answering
-        lastPublish &+= 1
-        edge.broker.publish(
-            RequestToken(session: session, command: lastPublish),
-            room: room,
-            body: request.encodedBody(),
-            producer: request.producerStamp,
-            idempotencyKey: request.idempotencyKey
-        )
-        edge.calledBroker()
+        if let outcome = calls.begin(call, by: identity, in: session) { answer(outcome) }
     }
 
-    /// Returns an error if the request has fields of Centrifugo's API that are not supported and would change its
-    /// meaning.
-    private func refusal(ofUnsupported names: [String], _ room: RoomName) -> ClientError? {
-        var reasons: [String] = []
-        for name in names {
-            switch name {
-            case "skip_history":
-                // Rooms of this class keep no history, so there is nothing to skip.
-                guard edge.broker.policy(for: room).deliveryClass.isLogged else { continue }
-                reasons.append("skip_history (this room keeps every message; rooms of class best_effort keep none)")
-            case "version", "version_epoch":
-                reasons.append("\(name) (every message is delivered, in the order of its publishing)")
-            default: reasons.append(name)
-            }
-        }
-        return reasons.isEmpty ? nil : PublishRequest.refusal(of: reasons)
+    /// The broker has answered.
+    func take(_ reply: ServerCalls.Answer, to number: UInt64) {
+        if isAnswering, let outcome = calls.take(reply, to: number) { answer(outcome) }
     }
 
-    /// The broker has answered a publish.
-    func published(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {
-        guard isAnswering, number == lastPublish else { return }
-        var body: [UInt8] = []
-        switch result {
-        case .success(let outcome):
-            guard let accepted = outcome.accepted else { return answer(.badRequest, outcome.clientError) }
-            ServerAPI.appendPublishResult(
-                epoch: accepted.position?.epoch,
-                offset: accepted.position?.offset ?? 0,
-                isDuplicate: accepted.isDuplicate,
-                to: &body
-            )
+    private func answer(_ outcome: ServerCalls.Outcome) {
+        switch outcome {
+        case .success(let result):
+            var body: [UInt8] = []
+            ServerAPI.append(result, to: &body)
             respond(.ok, body: body)
-        case .failure(let error):
-            let status: HTTPStatus =
-                switch error {
-                case .busy: .tooManyRequests
-                case .noQuorum, .noRoom, .noMemory, .refusedByRedis, .timeout: .serviceUnavailable
-                default: .badRequest
-                }
-            answer(status, error.clientError)
+        case .failure(let failure): answer(failure.status, failure.error)
         }
     }
 
-    /// Answers a publish that was refused. The connection stays open.
+    /// Answers a call that was refused. The connection stays open.
     private func answer(_ status: HTTPStatus, _ error: ClientError) {
         edge.metrics.refusedByStatus[status.rawValue, default: 0] += 1
         var body: [UInt8] = []

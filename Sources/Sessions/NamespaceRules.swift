@@ -13,6 +13,7 @@ struct NamespaceRules {
     var heartbeat: Heartbeat?
     var isDeflated = false
     var isAudited = false
+    var presence = PresenceRules()
 
     init() {}
 
@@ -31,6 +32,7 @@ struct NamespaceRules {
         heartbeat = namespace.heartbeat
         isDeflated = namespace.compression
         isAudited = namespace.isAudited
+        presence = namespace.presence
     }
 }
 
@@ -41,12 +43,15 @@ struct NamespaceIndex {
     private let rules: ContiguousArray<NamespaceRules>
     /// The row where the search begins for each first byte. It skips longer prefixes that begin with another byte.
     private let first: ContiguousArray<Int32>
+    /// True if the rooms of some namespace have members.
+    let haveMembers: Bool
 
     /// - Parameter knowsUsers: clients have tokens that say who they are.
     init(_ namespaces: [GatewayNamespace], knowsUsers: Bool = false) {
         var sorted = namespaces.sorted { $0.prefix.count > $1.prefix.count }
         if sorted.last?.prefix.isEmpty != true { sorted.append(GatewayNamespace()) }
         prefixes = ContiguousArray(sorted.map(\.prefix))
+        haveMembers = sorted.contains { $0.presence.hasMembers }
         rules = ContiguousArray(sorted.map { NamespaceRules($0, knowsUsers: knowsUsers) })
         first = ContiguousArray(
             (0..<256).map { byte in

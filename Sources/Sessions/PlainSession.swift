@@ -161,7 +161,7 @@ final class PlainSession: ClientSession {
         let id = takeID(number)
         switch result {
         case .success(let success):
-            enter(name, success)
+            if let membership = enter(name, success) { edge.enter(self, membership, as: edge.clientID(of: self.id)) }
             if number != Number.given { send { PlainEncoder.appendJoined(room: name.bytes, to: &$0) } }
             if !id.isEmpty { send { PlainEncoder.appendAcknowledge(id: id, to: &$0) } }
             deliver(success.publications[...], room: success.room)

@@ -170,6 +170,7 @@ extension TokenClaims {
             for word in row.texts("allow") ?? [] {
                 if word == Array("sub".utf8) { actions.insert(.read) }
                 if word == Array("pub".utf8) { actions.insert(.publish) }
+                if word == Array("prs".utf8) { actions.insert(.presence) }
             }
             let special = Array((match.isEmpty ? #"\*?[]"# : #"\?[]"#).utf8)
             for name in channels where !name.isEmpty {

@@ -605,6 +605,8 @@ final class MiniClient {
                     mine.first { $0.session == token.session }?.channels[token.command] = result
                 case .resubscribe(let session, let room):
                     mine.first { $0.session == session }?.resubscribed.append(room.description)
+                // See `PresenceScene`.
+                case .presenceChanged, .presenceAnswered: break
                 }
             }
         }

@@ -39,6 +39,7 @@ struct ClientFrameDecoderTests {
         expected.recover = true
         expected.position = StreamPosition(offset: 5, epoch: .foreign)
         expected.data = slice("[1]")
+        expected.wantsJoinLeave = true
         expected.acknowledgement = AcknowledgementRequest(cursor: slice("c1"), window: 50)
         #expect(command == ClientCommand(id: 2, method: .subscribe(expected)))
         guard

@@ -70,7 +70,9 @@ struct ProtobufTests {
             + message(1004, text(1, "k") + text(2, "v\""))
         let subscribe = text(1, "a") + message(1001, text(1, "cursor") + number(2, 3))
         let acknowledge = text(1, "a") + number(2, 7) + text(3, "ff")
-        let frame = command(1, 7, publish) + command(2, 5, subscribe) + command(3, 1001, acknowledge)
+        let presence = text(1, "a") + text(1001, "1f") + number(1002, 7)
+        let frame =
+            command(1, 7, publish) + command(2, 5, subscribe) + command(3, 1001, acknowledge) + command(4, 8, presence)
         #expect(
             try Self.decode(frame) == [
                 decodeOne(
@@ -79,6 +81,7 @@ struct ProtobufTests {
                 ),
                 decodeOne(#"{"id":2,"subscribe":{"channel":"a","ack":{"cursor":"cursor","window":3}}}"#),
                 decodeOne(#"{"id":3,"ack":{"channel":"a","offset":7,"epoch":"ff"}}"#),
+                decodeOne(#"{"id":4,"presence":{"channel":"a","cursor":"1f","limit":7}}"#),
             ]
         )
     }

@@ -32,6 +32,8 @@ struct AccessTests {
             (ann, .read, "a#bob", open, nil), (ann, .publish, "#bob", open, nil),
             (ann, .read, "#ann", closed, .anonymousSubscribe), (ann, .publish, "#ann", closed, .anonymousPublish),
             (ann, .read, "a", roles, .subscribeRole), (ann, .publish, "a", roles, nil),
+            (ann, .presence, "#ann", open, nil), (ann, .presence, "#bob", open, .personalRoom),
+            (ann, .presence, "a", roles, .subscribeRole), (backend, .presence, "a", closed, nil),
             (backend, .read, "#bob", closed, nil), (backend, .publish, "a", closed, nil),
         ]
         for (identity, action, room, rules, refusal) in cases {

@@ -36,6 +36,9 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     var pauses = 0
     var wall: Timestamp { WallClock.now() }
     var publishTimestampShift: UInt64 = 0
+    var members: [(room: RoomName, session: SessionID, member: PresenceMember, watches: Bool)] = []
+    var queries: [PresenceQuery] = []
+    var nextPage: Result<PresencePage, PresenceError>?
 
     var openSessions: Int { isOpen.count { $0 } }
 
@@ -54,6 +57,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     func closeSession(_ session: SessionID) {
         isOpen[Int(session.slot)] = false
         waiting.removeAll { $0.token.session == session }
+        members.removeAll { $0.session == session }
         for index in rooms.indices {
             rooms[index].live.removeAll { $0 == session.slot }
             rooms[index].paused.removeAll { $0.0 == session }
@@ -167,6 +171,10 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
 
     func unsubscribe(_ session: SessionID, room: RoomName) -> Bool {
         waiting.removeAll { $0.token.session == session && $0.room == room }
+        if let row = members.firstIndex(where: { $0.session == session && $0.room == room }) {
+            let member = members.remove(at: row).member
+            announce([.left(member)], in: room.description)
+        }
         let index = index(of: room)
         let before = rooms[index].live.count
         rooms[index].live.removeAll { $0 == session.slot }
@@ -199,6 +207,25 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         let index = index(of: room)
         guard rooms[index].live.contains(session.slot) else { throw .notSubscribed }
         guard position.epoch == rooms[index].epoch else { throw .badPosition }
+    }
+
+    func enter(_ session: SessionID, room: RoomName, as member: PresenceMember, watches: Bool) {
+        members.append((room, session, member, watches))
+        announce([.joined(member)], in: room.description)
+    }
+
+    func announce(_ events: [PresenceEvent], in room: String) {
+        let watchers = members.filter { $0.room == RoomName(room) && $0.watches }.map(\.session)
+        directives.append(.presenceChanged(RoomName(room), events, for: watchers))
+    }
+
+    func presence(_ token: RequestToken, query: PresenceQuery) {
+        queries.append(query)
+        let all = members.filter { $0.room == query.room }.map(\.member)
+        let users = UInt64(Set(all.map(\.user)).count)
+        let page = PresencePage(clients: UInt64(all.count), users: users, members: Array(all.prefix(query.limit)))
+        directives.append(.presenceAnswered(token, nextPage ?? .success(page)))
+        nextPage = nil
     }
 
     func sessionWritable(_ session: SessionID) {

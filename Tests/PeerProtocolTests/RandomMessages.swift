@@ -6,7 +6,7 @@ import Rooms
 
 /// Random peer messages of every case, for round trips and as seeds of the fuzzers.
 struct RandomMessages {
-    static let cases = 51
+    static let cases = 57
     static let raftCases = 11
     var random: Xoshiro256
 
@@ -122,9 +122,50 @@ struct RandomMessages {
             let counts = list(20) { PatternCount(pattern: Glob($0.bytes(20)), count: UInt32($0.random.below(1000))) }
             let changes = PatternChanges(former: number(), version: number(), counts)
             return .patternChanges(partition(), token: number(), changes)
+        case 51...: return .presence(partition(), presenceMessage(index - 51))
         case 26...: return controlMessage(index)
         default: return shimMessage(index)
         }
+    }
+
+    private mutating func presenceMessage(_ index: Int) -> PresenceMessage {
+        switch index {
+        case 0: .toOwner(.hello)
+        case 1: .toOwner(.reports(call: random.next(), number: number(), list(10) { $0.presenceReport() }))
+        case 2: .toOwner(.noted(call: random.next(), number: number()))
+        case 3: .toRelay(.call(random.next()))
+        case 4: .toRelay(.news(call: random.next(), number: number(), list(6) { $0.presenceNews() }))
+        default: .toRelay(.noted(call: random.next(), number: number()))
+        }
+    }
+
+    private mutating func presenceReport() -> PresenceReport {
+        switch random.below(6) {
+        case 0: return .joined(room(), member())
+        case 1: return .left(room(), id: random.next())
+        case 2: return .whole
+        case 3: return .watch(room())
+        case 4: return .unwatch(room())
+        default:
+            let (limit, bytes) = (Int(random.below(2000)), Int(random.below(1 << 19)))
+            return .question(token: number(), PresenceQuery(room: room(), from: number(), limit: limit, bytes: bytes))
+        }
+    }
+
+    private mutating func presenceNews() -> PresenceNews {
+        switch random.below(4) {
+        case 0: return .joined(room(), member())
+        case 1: return .left(room(), id: random.next())
+        case 2: return .list(room(), list(3) { $0.member() }, isFirst: flip(), isLast: flip())
+        default:
+            let next = flip() ? random.next() : nil
+            let page = PresencePage(clients: number(), users: number(), members: list(3) { $0.member() }, next: next)
+            return .answer(token: number(), page)
+        }
+    }
+
+    private mutating func member() -> PresenceMember {
+        PresenceMember(client: slice(36), user: slice(20), info: slice(300), roomInfo: slice(20), since: number())
     }
 
     private mutating func controlMessage(_ index: Int) -> PeerMessage {

@@ -33,6 +33,9 @@ struct Simulate: ParsableCommand {
     @Flag(help: "Restore one node's disk from images now and then, or start a second process from a copy.")
     var restoreDisks = false
 
+    @Flag(help: "Add clients that come and go in rooms with presence.")
+    var presence = false
+
     @Flag(help: "Go on after a failure.")
     var keepGoing = false
 
@@ -43,6 +46,7 @@ struct Simulate: ParsableCommand {
     var twice = false
 
     func validate() throws {
+        if presence, liveness { throw ValidationError("--presence needs runs in which all faults end") }
         if let plant, PlantedBug(rawValue: plant) == nil { throw ValidationError("no such bug: \(plant)") }
     }
 
@@ -52,6 +56,7 @@ struct Simulate: ParsableCommand {
             planted: plant.flatMap { PlantedBug(rawValue: $0) },
             changesLog: changeLog,
             restoresDisks: restoreDisks,
+            hasPresence: presence,
             isTraced: trace
         )
         if let seed {

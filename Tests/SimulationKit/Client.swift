@@ -202,6 +202,10 @@ extension Simulation {
                 $0.shard == shard && !$0.isClosed && ($0.client as? KeyClient)?.waits(by: ticket) == true
             }
             (waiting?.client as? KeyClient)?.served(ticket, reply)
+        case .presenceChanged(_, let events, let sessions):
+            trace.note(40, now.nanoseconds, UInt64(events.count))
+            for session in sessions { (client(session, shard, node) as? Visitor)?.take(events) }
+        case .presenceAnswered(let token, let result): (client(token.session, shard, node) as? Visitor)?.take(result)
         case .received, .keysChanged, .patternSubscribed, .patternMessage, .channels: break
         }
     }

@@ -41,6 +41,10 @@ extension Simulation {
                 for _ in 0..<2 { clients.append(RedisClient(self, role)) }
             }
         }
+        if options.hasPresence {
+            let rooms = ["be:hall", clientChance.pick(stored.filter { !swarm.isLonely($0) })]
+            for number in 0..<8 { clients.append(Visitor(self, room: rooms[number % 2])) }
+        }
         for client in clients {
             after(clientChance.microseconds(0...50_000)) { client.begin() }
         }

@@ -47,6 +47,7 @@ extension Simulation {
             guard wait(.seconds(10), "the cluster is upgraded", { [unowned self] in isUpgraded }) else { return }
             if firstLevel < BrokerSettings.supportedFeatureLevel { sometimes.note(.upgraded) }
         }
+        if options.hasPresence, !wait(.seconds(7), "presence is exact", { presenceIsExact }) { return }
         if options.changesLog, !changeLog() { return }
         readBack()
     }

@@ -28,6 +28,9 @@ package struct SimulationOptions: Sendable {
     /// One node's disk is restored from images now and then, or a second process starts from such an image.
     package var restoresDisks = false
     var turnsBack: Bool { restoresDisks || planted == .trustOldDisk || planted == .trustCopy }
+    /// Clients come and go in rooms with presence, which must be exact in the end. Not for liveness runs, whose feature
+    /// level may stay too low.
+    package var hasPresence = false
     /// Keep every event as a line of text.
     package var isTraced = false
     /// The length of the part with faults, in virtual time; nil to draw it.
@@ -38,8 +41,10 @@ package struct SimulationOptions: Sendable {
         planted: PlantedBug? = nil,
         changesLog: Bool = false,
         restoresDisks: Bool = false,
+        hasPresence: Bool = false,
         isTraced: Bool = false
     ) {
+        self.hasPresence = hasPresence
         self.changesLog = changesLog
         self.restoresDisks = restoresDisks
         self.isLiveness = isLiveness
@@ -53,6 +58,7 @@ package struct SimulationOptions: Sendable {
         if isLiveness { command += " --liveness" }
         if changesLog { command += " --change-log" }
         if restoresDisks { command += " --restore-disks" }
+        if hasPresence { command += " --presence" }
         if let planted { command += " --plant \(planted.rawValue)" }
         return command
     }

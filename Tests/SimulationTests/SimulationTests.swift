@@ -90,6 +90,13 @@ struct SimulationTests {
         #expect(seen[.copyRefused] > 0 && seen[.copyTookOver] > 0)
     }
 
+    @Test("when faults have ended, everybody knows exactly who is in the room, and no join lacks its leave")
+    func presence() async {
+        for result in await SimulationTests.run(SimulationTests.seeds(20), SimulationOptions(hasPresence: true)) {
+            #expect(result.isGood, "\(result.report)")
+        }
+    }
+
     @Test("a bug that is planted is found", arguments: PlantedBug.allCases)
     func planted(bug: PlantedBug) async {
         let limit: UInt64 = 200
@@ -104,7 +111,8 @@ struct SimulationTests {
 
     @Test("a seed runs alike twice, to the last bit")
     func determinism() async {
-        for options in [SimulationOptions(), SimulationOptions(isLiveness: true)] {
+        for options in [SimulationOptions(), SimulationOptions(isLiveness: true), SimulationOptions(hasPresence: true)]
+        {
             let seeds: [UInt64] = [3, 10, 27, 64]
             let first = await SimulationTests.run(seeds, options)
             let second = await SimulationTests.run(seeds, options)

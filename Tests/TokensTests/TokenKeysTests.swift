@@ -244,7 +244,7 @@ import Testing
             {"sub":"42","aud":["other","chat"],"iss":"shop","exp":1735689700.5,"nbf":1735689659,"iat":1,
              "realm_access":{"roles":["editor"]},"subs":{"b":{},"a":{"override":{}}},"channels":["ignored"],
              "caps":[{"channels":["news*"],"match":"wildcard","allow":["sub","hst"]},
-                     {"channels":["exact*"],"allow":["pub"]}],"info":{"name":"Ann"},"unknown":null}
+                     {"channels":["exact*"],"allow":["pub","prs"]}],"info":{"name":"Ann"},"unknown":null}
             """
         )
         let claims = try keys.verify(Array(token.utf8)[...], at: Self.now)
@@ -263,6 +263,7 @@ import Testing
         }
         #expect(may(.read, "news:1") && !may(.publish, "news:1") && !may(.read, "new"))
         #expect(may(.publish, "exact*") && !may(.publish, "exact1") && !may(.read, "exact*"))
+        #expect(may(.presence, "exact*") && may(.presence, "news:1") && !may(.presence, "c"))
         #expect(may(.read, "a") && !may(.publish, "a") && !may(.read, "c"))
     }
 

@@ -1,0 +1,98 @@
+import DequeModule
+import PeerProtocol
+import Primitives
+import Rooms
+
+/// One side of a call between an owner and a relay: the items that it has to send, and how far it has received.
+///
+/// One batch is under way at a time, and is repeated until the other side has noted it. Items gather in the meantime,
+/// so a crowd that joins at once takes few messages, and never fills the queue of a link.
+struct PresenceFeed<Item: PresenceItem> {
+    private var queue: Deque<Item> = []
+    private var underWay: (items: [Item], since: Instant)?
+    private var lastSent: UInt64 = 0
+    private var lastReceived: UInt64 = 0
+    /// Somebody waits for an item in the queue, so it does not wait for the next tick.
+    private(set) var isPressing = false
+
+    private static var batchBytes: Int { 256 << 10 }
+
+    /// The number of items that are not sent yet.
+    var count: Int { queue.count }
+    var awaitsNote: Bool { underWay != nil }
+
+    mutating func append(_ item: Item, isPressing: Bool = false) {
+        queue.append(item)
+        if isPressing { self.isPressing = true }
+    }
+
+    /// Returns the batch to send now: the next one, or the last one again if it was not noted within `patience`.
+    mutating func batch(at now: Instant, patience: Interval) -> (number: UInt64, items: [Item])? {
+        if let (items, since) = underWay {
+            guard now - since >= patience else { return nil }
+            underWay = (items, now)
+            return (lastSent, items)
+        }
+        guard !queue.isEmpty else { return nil }
+        var items: [Item] = []
+        var bytes = 0
+        while bytes < PresenceFeed.batchBytes, let item = queue.popFirst() {
+            bytes += item.byteCount
+            items.append(item)
+        }
+        isPressing = !queue.isEmpty
+        if queue.isEmpty { queue = [] }
+        lastSent += 1
+        underWay = (items, now)
+        return (lastSent, items)
+    }
+
+    mutating func noted(_ number: UInt64) { if number == lastSent { underWay = nil } }
+
+    /// The other side has sent a batch. Returns false if it is a repeat.
+    mutating func accept(_ number: UInt64) -> Bool {
+        guard number == lastReceived + 1 else { return false }
+        lastReceived = number
+        return true
+    }
+}
+
+/// What a `PresenceFeed` carries.
+protocol PresenceItem {
+    /// About the size on the wire.
+    var byteCount: Int { get }
+}
+
+extension PresenceReport: PresenceItem {
+    var byteCount: Int {
+        switch self {
+        case .joined(let room, let member): 8 + room.count + member.bytes.count
+        case .left(let room, _), .watch(let room), .unwatch(let room): 16 + room.count
+        case .question(_, let query): 32 + query.room.count
+        case .whole: 1
+        }
+    }
+}
+
+extension PresenceNews: PresenceItem {
+    var byteCount: Int {
+        switch self {
+        case .joined(let room, let member): 8 + room.count + member.bytes.count
+        case .left(let room, _): 16 + room.count
+        case .list(let room, let members, _, _): members.reduce(8 + room.count) { $0 + $1.bytes.count }
+        case .answer(_, let page): page.members.reduce(32) { $0 + $1.bytes.count }
+        }
+    }
+}
+
+extension ShardContext {
+    /// Messages to this node itself wait for their turn, because their answers would arrive while the sender is still
+    /// at work.
+    func send(_ message: PresenceMessage, about partition: PartitionID, to node: NodeID) {
+        if node == settings.node {
+            loopback.append(.presence(partition, message))
+        } else {
+            outbox.peers.append((node, .presence(partition, message)))
+        }
+    }
+}

@@ -1,0 +1,192 @@
+import PeerProtocol
+import Primitives
+import Rooms
+
+/// Who is in the rooms of a partition, in the whole cluster. This is soft state of the partition's owner, which it
+/// makes when the first relay asks for it.
+///
+/// The owner calls every node, and each names its members. Until all have done so or count as gone, the owner tells
+/// nobody anything: members that have stayed through a failover would seem to be missing.
+final class PresenceOwner {
+    /// The owner's side of the calls to one node.
+    private final class Line {
+        let node: NodeID
+        /// Calls to a node have consecutive numbers, so the number of a call says whose it is.
+        let firstCall: UInt64
+        var call: UInt64
+        /// When to send the call, or repeat it. Nil once the node has answered.
+        var callAt: Instant? = .zero
+        /// The node has named all its members at least once.
+        var isKnown = false
+        var feed = PresenceFeed<PresenceNews>()
+        var watched: Set<RoomName> = []
+        /// What the node has asked for while other nodes were not known yet.
+        var held: [PresenceReport] = []
+
+        init(_ node: NodeID, call: UInt64) {
+            self.node = node
+            firstCall = call
+            self.call = call
+        }
+
+        /// The node's members stay until it has named them all again.
+        func callAnew() {
+            call += 1
+            callAt = .zero
+            feed = PresenceFeed()
+            watched = []
+            held = []
+        }
+    }
+
+    private let partition: PartitionID
+    private let context: ShardContext
+    private var lines: [Line] = []
+    private var rosters: [RoomName: Roster] = [:]
+    /// Until when the owner waits for nodes that are alive and still do not answer. Nil once it tells what it knows.
+    private var gathersUntil: Instant?
+    /// The number of members in all rooms.
+    private(set) var memberCount = 0
+
+    init(_ partition: PartitionID, _ context: ShardContext) {
+        self.partition = partition
+        self.context = context
+        gathersUntil = context.now + context.settings.presenceGrace * 2
+    }
+
+    // MARK: Nodes
+
+    func tick() {
+        review()
+        for line in lines { flush(line) }
+    }
+
+    /// The link to the node was reset. The node may be another process when it is back.
+    func linkWasLost(to node: NodeID) { line(to: node)?.callAnew() }
+
+    private func line(to node: NodeID) -> Line? { lines.first { $0.node == node } }
+
+    /// Keeps a line to every node that is there, and removes the members of those that are gone.
+    private func review() {
+        while let row = lines.firstIndex(where: { !isThere($0.node) }) {
+            let line = lines.remove(at: row)
+            removeMembers(namedIn: line.firstCall..<(line.call + 1))
+        }
+        addLine(to: context.settings.node)
+        for member in context.control.members { addLine(to: member.id) }
+        // A node that cannot keep up with the changes gets the lists again, which are shorter.
+        for line in lines where line.feed.count + line.held.count > context.settings.presenceBacklog + 2 * memberCount {
+            line.callAnew()
+        }
+        guard let end = gathersUntil, end <= context.now || lines.allSatisfy(\.isKnown) else { return }
+        gathersUntil = nil
+        for line in lines {
+            for request in line.held { take(request, from: line) }
+            line.held = []
+        }
+    }
+
+    private func addLine(to node: NodeID) {
+        if line(to: node) == nil, isThere(node) { lines.append(Line(node, call: context.random.next() >> 1)) }
+    }
+
+    /// Only members of the cluster are called, because other nodes may be too old for that.
+    private func isThere(_ node: NodeID) -> Bool {
+        guard node != context.settings.node else { return true }
+        guard context.control.member(node) != nil else { return false }
+        let heard = context.peers.first { $0.id == node }?.lastHeard ?? .zero
+        return context.now - max(heard, context.begunAt) <= context.settings.presenceGrace
+    }
+
+    private func flush(_ line: Line) {
+        guard line.callAt != nil || line.feed.count > 0 || line.feed.awaitsNote, context.isReachable(line.node) else {
+            return
+        }
+        let patience = context.settings.presenceResend
+        if let due = line.callAt {
+            guard due <= context.now else { return }
+            line.callAt = context.now + patience
+            send(.call(line.call), line)
+        } else if let (number, news) = line.feed.batch(at: context.now, patience: patience) {
+            send(.news(call: line.call, number: number, news), line)
+        }
+    }
+
+    private func send(_ message: PresenceMessage.ToRelay, _ line: Line) {
+        context.send(.toRelay(message), about: partition, to: line.node)
+    }
+
+    // MARK: Reports
+
+    func receive(_ message: PresenceMessage.ToOwner, from node: NodeID) {
+        switch message {
+        case .hello:
+            line(to: node)?.callAnew()
+            tick()
+        case .reports(let call, let number, let reports):
+            guard let line = line(to: node), line.call == call else { return }
+            line.callAt = nil
+            send(.noted(call: call, number: number), line)
+            guard line.feed.accept(number) else { return }
+            for report in reports { take(report, from: line) }
+            if gathersUntil != nil { review() }
+        case .noted(let call, let number):
+            if let line = line(to: node), line.call == call { line.feed.noted(number) }
+        }
+        for line in lines where line.feed.isPressing { flush(line) }
+    }
+
+    private func take(_ report: PresenceReport, from line: Line) {
+        switch report {
+        case .joined(let room, let member):
+            let former = rosters[room, default: Roster()].set(member, call: line.call)
+            if former == nil { memberCount += 1 }
+            if former != member { announce(.joined(room, member), in: room) }
+        case .left(let room, let id): remove(id, from: room)
+        case .whole:
+            line.isKnown = true
+            if line.call != line.firstCall { removeMembers(namedIn: line.firstCall..<line.call) }
+        case _ where gathersUntil != nil: line.held.append(report)
+        case .watch(let room):
+            line.watched.insert(room)
+            list(room, for: line)
+        case .unwatch(let room): line.watched.remove(room)
+        case .question(let token, let query):
+            let page = rosters[query.room]?.page(from: query.from, limit: query.limit, bytes: query.bytes)
+            line.feed.append(.answer(token: token, page ?? PresencePage()), isPressing: true)
+        }
+    }
+
+    private func remove(_ id: UInt64, from room: RoomName) {
+        guard rosters[room]?.remove(id) == true else { return }
+        memberCount -= 1
+        if rosters[room]?.count == 0 { rosters[room] = nil }
+        announce(.left(room, id: id), in: room)
+    }
+
+    private func removeMembers(namedIn calls: Range<UInt64>) {
+        let gone = rosters.map { (room: $0.key, ids: $0.value.ids(namedIn: calls)) }.filter { !$0.ids.isEmpty }
+        for (room, ids) in gone.sorted(by: { RoomName.precedes($0.room, $1.room) }) {
+            for id in ids { remove(id, from: room) }
+        }
+    }
+
+    // MARK: News
+
+    /// A change goes to each node once, however many of its clients watch the room.
+    private func announce(_ news: PresenceNews, in room: RoomName) {
+        for line in lines where line.watched.contains(room) { line.feed.append(news) }
+    }
+
+    private func list(_ room: RoomName, for line: Line) {
+        let roster = rosters[room] ?? Roster()
+        var from: UInt64? = 0
+        var isFirst = true
+        while let start = from {
+            let part = roster.page(from: start, limit: PresenceQuery.limitMax, bytes: PresenceQuery.bytesMax)
+            line.feed.append(.list(room, part.members, isFirst: isFirst, isLast: part.next == nil), isPressing: true)
+            from = part.next
+            isFirst = false
+        }
+    }
+}

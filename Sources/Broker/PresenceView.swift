@@ -1,0 +1,42 @@
+import Primitives
+import Rooms
+
+/// The members of a room as a node's subscribers know them.
+///
+/// The view outlives the room's owners. Each new list is compared with it, so subscribers hear only of the differences:
+/// nothing of those who have stayed, and the leave of everybody whom a former owner had announced.
+struct PresenceView {
+    /// Nil until the first list is complete.
+    private var members: [UInt64: PresenceMember]?
+    /// The parts of a list that have arrived.
+    private var parts: [PresenceMember]?
+    /// When the first subscriber began to watch. Those who were there before are no news.
+    private let since: Timestamp
+
+    init(since: Timestamp) { self.since = since }
+
+    mutating func join(_ member: PresenceMember) -> [PresenceEvent] {
+        guard members != nil else { return [] }
+        guard let former = members?.updateValue(member, forKey: member.id) else { return [.joined(member)] }
+        return former == member ? [] : [.left(former), .joined(member)]
+    }
+
+    mutating func leave(_ id: UInt64) -> [PresenceEvent] {
+        members?.removeValue(forKey: id).map { [.left($0)] } ?? []
+    }
+
+    /// Takes a part of a list. The rest of a list that was meant for a former view is ignored.
+    mutating func take(_ part: [PresenceMember], isFirst: Bool, isLast: Bool) -> [PresenceEvent] {
+        if isFirst { parts = [] }
+        parts?.append(contentsOf: part)
+        guard isLast, let list = parts else { return [] }
+        parts = nil
+        let former = members
+        let listed = Dictionary(list.map { ($0.id, $0) }) { $1 }
+        members = listed
+        let gone = (former ?? [:]).values.filter { listed[$0.id] != $0 }
+        let come = list.filter { member in former.map { $0[member.id] != member } ?? (member.since >= since) }
+        func isEarlier(_ a: PresenceMember, _ b: PresenceMember) -> Bool { (a.since, a.id) < (b.since, b.id) }
+        return gone.sorted(by: isEarlier).map { .left($0) } + come.sorted(by: isEarlier).map { .joined($0) }
+    }
+}

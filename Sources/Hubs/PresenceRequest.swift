@@ -1,0 +1,26 @@
+import Primitives
+import Rooms
+
+/// What a hub tells or asks a relay about the members of a room.
+package enum PresenceRequest: Sendable {
+    /// Replaces a member with the same id.
+    case join(RoomName, PresenceMember)
+    case leave(RoomName, id: UInt64)
+    /// The hub wants `.presenceChanged` with this serial number, for members that join from `since` on and for all that
+    /// leave.
+    case watch(RoomName, hub: Int, serial: UInt64, since: Timestamp)
+    case unwatch(RoomName, hub: Int)
+    /// Answered by `.presenceAnswered`.
+    case ask(PresenceQuery, hub: Int, RequestToken)
+}
+
+/// Why there is no answer to a `PresenceQuery`.
+package enum PresenceError: Error, Equatable, Sendable {
+    /// Some node of the cluster may not know presence.
+    case featureLevel
+    /// The partition has no owner with a majority.
+    case noQuorum
+    /// Too many questions wait for their answers.
+    case busy
+    case timeout
+}

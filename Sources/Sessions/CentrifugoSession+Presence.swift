@@ -1,0 +1,42 @@
+import ClientProtocol
+import Hubs
+import Rooms
+
+/// The commands `presence` and `presence_stats`.
+extension CentrifugoSession {
+    /// Marks the request numbers of `presence_stats`, besides the id of the command.
+    private static let statsMark: UInt64 = 1 << 32
+
+    /// The client has been told that it is in the room. Joins and leaves must not reach it before that.
+    func appear(in name: RoomName) {
+        guard edge.namespaces.haveMembers, let membership = memberships.first(where: { $0.name == name }),
+            membership.room >= 0
+        else { return }
+        edge.enter(self, membership, as: clientID)
+    }
+
+    /// - Parameter page: nil asks for the counts.
+    func presence(_ id: UInt32, _ room: RoomName, _ page: PageRequest?) {
+        let hasToken = memberships.contains { $0.hasToken && $0.name == room }
+        if let refusal = edge.presenceRefusal(of: room, by: identity, hasToken: hasToken) { return reply(id, refusal) }
+        // A reply is never dropped, so it has to fit into the queue.
+        let query = page.map { PresenceQuery(room, $0, bytes: edge.configuration.queueBytes / 2) }
+        let number = UInt64(id) | (page == nil ? CentrifugoSession.statsMark : 0)
+        edge.broker.presence(RequestToken(session: self.id, command: number), query: query ?? PresenceQuery(room: room))
+        asked()
+    }
+
+    func presenceAnswered(_ number: UInt64, _ result: Result<PresencePage, PresenceError>) {
+        let id = UInt32(truncatingIfNeeded: number)
+        switch result {
+        case .success(let page) where number & CentrifugoSession.statsMark != 0:
+            send {
+                ReplyEncoder.appendPresenceStats(id: id, clients: page.clients, users: page.users, as: format, to: &$0)
+            }
+        case .success(let page):
+            let clients = page.members.map { ClientInfo($0) }
+            send { ReplyEncoder.appendPresence(id: id, clients, cursor: page.next, as: format, to: &$0) }
+        case .failure(let error): reply(id, error.clientError)
+        }
+    }
+}

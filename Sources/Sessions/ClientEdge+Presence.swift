@@ -1,0 +1,116 @@
+import Access
+import ClientProtocol
+import Hubs
+import Primitives
+import Rooms
+
+/// Presence for all client protocols: who becomes a member, who may ask, and the delivery of joins and leaves.
+extension ClientEdge {
+    /// Makes the session a member of a room that it has joined, if the room's namespace has members.
+    ///
+    /// - Parameter client: the id of the connection.
+    func enter(_ session: ClientSession, _ membership: ClientSession.Membership, as client: @autoclosure () -> [UInt8])
+    {
+        let rules = namespaces[membership.namespace].presence
+        guard rules.hasMembers, !session.hasEnded else { return }
+        let member = PresenceMember(
+            client: client()[...],
+            user: session.identity.user[...],
+            info: session.identity.info[...],
+            roomInfo: membership.details.info[...],
+            since: wall
+        )
+        let watches =
+            rules.announces && session.form.inflated != .plain && (rules.announcesToAll || membership.wantsJoinLeave)
+        broker.enter(session.id, room: membership.name, as: member, watches: watches)
+        calledBroker()
+    }
+
+    /// Returns why a client is not told who is in a room, or nil if it is.
+    ///
+    /// - Parameter hasToken: the client is in the room with a token for it.
+    func presenceRefusal(of room: RoomName, by identity: Identity, hasToken: Bool = false) -> ClientError? {
+        if !hasToken, let refusal = refusal(of: .presence, in: room, by: identity) { return refusal }
+        guard namespaces[namespaces.row(of: room)].presence.answers else {
+            return ClientError(
+                code: 108,
+                message: "the room has no presence: its namespace needs presence = true, which Redis mode does not have"
+            )
+        }
+        audit(.presence, room, by: identity)
+        return nil
+    }
+
+    // MARK: Joins and leaves
+
+    /// The events are encoded once for each format.
+    func announce(_ events: [PresenceEvent], in room: RoomName, to watchers: [SessionID]) {
+        for format in [ClientFormat.json, .protobuf] {
+            var frames: [[UInt8]] = []
+            var kept: Range<Int>?
+            for id in watchers {
+                guard let session = session(id), session.format == format else { continue }
+                if frames.isEmpty { frames = PresencePushes.encode(events, in: room, as: format) }
+                var sent = 0
+                if !presencePushes.isBehind(id) {
+                    while sent < frames.count, offer(frames[sent], to: session) { sent += 1 }
+                }
+                guard sent < frames.count else { continue }
+                let numbers = kept ?? presencePushes.keep(frames)
+                kept = numbers
+                presencePushes.owe(numbers.dropFirst(sent), of: room, to: id)
+            }
+        }
+    }
+
+    /// Gives connections the joins and leaves that they have room for by now. Called on every tick.
+    func catchUpOnPresence() {
+        // Sending may end a session, which then looks at its debts.
+        var pushes = PresencePushes()
+        swap(&pushes, &presencePushes)
+        for id in pushes.sessions {
+            guard let session = session(id) else {
+                pushes.cancel(id)
+                continue
+            }
+            if !pushes.pay(id, { offer($0, to: session) }) { closeLater(session, .slow) }
+        }
+        if !pushes.isEmpty { presencePushes = pushes }
+    }
+
+    /// These frames are never dropped, so they only get a small part of the queue: publications need the rest.
+    private func offer(_ frame: [UInt8], to session: ClientSession) -> Bool {
+        let waiting = session.waitingBytes
+        guard waiting == 0 || waiting + frame.count <= configuration.queueBytes / 4 else { return false }
+        session.send(reply: frame)
+        return true
+    }
+}
+
+extension PresenceError {
+    var clientError: ClientError {
+        switch self {
+        case .featureLevel:
+            ClientError(
+                code: 108,
+                message: "presence needs feature level 3: upgrade all nodes, and see cluster.highest_feature_level"
+            )
+        case .noQuorum: RequestError.noQuorum.clientError
+        case .busy: RequestError.busy.clientError
+        case .timeout:
+            ClientError(code: 100, message: "timeout: the room's owner has not answered; ask again", isTemporary: true)
+        }
+    }
+}
+
+extension PresenceQuery {
+    /// A query for a page of members, of at most `bytes`.
+    init(_ room: RoomName, _ page: PageRequest, bytes: Int = PresenceQuery.bytesMax) {
+        self.init(
+            room: room,
+            from: page.cursor,
+            limit: page.limit > 0 ? page.limit : PresenceQuery.limitMax,
+            bytes: bytes
+        )
+    }
+}

@@ -1,0 +1,88 @@
+import Broker
+import Hubs
+import Primitives
+import Rooms
+
+/// A member of a room with presence, which comes and goes. It asks once who is there, and then follows the joins and
+/// leaves, as a page does that shows who is online.
+final class Visitor: Client {
+    let room: RoomName
+    /// The id of its present connection.
+    private(set) var name: [UInt8] = []
+    /// Who it believes to be there. Nil until it has the list.
+    private(set) var picture: Set<[UInt8]>?
+    /// Whose joins it has seen without their leaves.
+    private(set) var greeted: Set<[UInt8]> = []
+    private var isAsking = false
+    private var isStopped = false
+
+    init(_ simulation: Simulation, room: String) {
+        self.room = RoomName(room)
+        super.init(simulation)
+    }
+
+    override func begin() { step() }
+    override func windDown() { isStopped = true }
+
+    private func step() {
+        if connection == nil {
+            arrive()
+        } else if !isStopped, simulation.clientChance.chance(1, in: 5 * UInt64(number)) {
+            disconnect(isAbrupt: simulation.clientChance.chance(1, in: 2))
+        } else if picture == nil, !isAsking {
+            isAsking = true
+            let query = PresenceQuery(room: room, limit: PresenceQuery.limitMax)
+            request { $0.hub.presence(RequestToken(session: $1, command: 0), query: query) }
+        }
+        after(simulation.clientChance.around(.milliseconds(25)) + .milliseconds(1)) { [unowned self] in step() }
+    }
+
+    private func arrive() {
+        guard let connection = connect() else { return }
+        name = Array("\(number).\(connection.number)".utf8)
+        (picture, greeted, isAsking) = (nil, [], false)
+        let member = PresenceMember(
+            client: name[...],
+            user: [],
+            since: simulation.wall(simulation.nodes[connection.node])
+        )
+        request { [room] broker, session in
+            let options = SubscribeOptions(patience: .endless)
+            broker.hub.subscribe(RequestToken(session: session, command: 0), room: room, options: options)
+            broker.hub.enter(session, room: room, as: member, watches: true)
+        }
+    }
+
+    override func disconnected(_ connection: Connection) { if self.connection === connection { self.connection = nil } }
+    override func resubscribe() { disconnect(isAbrupt: false) }
+
+    func take(_ answer: Result<PresencePage, PresenceError>) {
+        isAsking = false
+        if case .success(let page) = answer { picture = Set(page.members.map { Array($0.client) }) }
+    }
+
+    func take(_ events: [PresenceEvent]) {
+        for event in events {
+            switch event {
+            case .joined(let member):
+                let other = Array(member.client)
+                if !greeted.insert(other).inserted { simulation.fail("visitor \(number) sees somebody join twice") }
+                picture?.insert(other)
+            case .left(let member):
+                greeted.remove(Array(member.client))
+                picture?.remove(Array(member.client))
+            }
+        }
+    }
+}
+
+extension Simulation {
+    /// Every visitor knows exactly who is in its room, and has seen the leave of everybody else whose join it has seen.
+    var presenceIsExact: Bool {
+        let visitors = clients.compactMap { $0 as? Visitor }
+        return visitors.allSatisfy { visitor in
+            let present = Set(visitors.filter { $0.room == visitor.room }.map(\.name))
+            return visitor.connection != nil && visitor.picture == present && visitor.greeted.isSubset(of: present)
+        }
+    }
+}
