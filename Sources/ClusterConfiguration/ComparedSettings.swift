@@ -13,7 +13,7 @@ extension ClusterConfiguration {
     /// The same for namespaces. What else they have is agreed on.
     private static let comparedNamespaceKeys: Set<String> = [
         "publish_rate", "publish_burst", "subscribe_roles", "publish_roles", "anonymous_subscribe", "anonymous_publish",
-        "max_message_size",
+        "max_message_size", "presence", "join_leave", "force_push_join_leave",
     ]
 
     /// The values of these settings by name. They include secrets, so show nothing but digests of them.

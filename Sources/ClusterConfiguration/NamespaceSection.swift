@@ -33,6 +33,12 @@ extension ClusterConfiguration {
         package var compression = false
         /// Maximum payload of a publication in bytes, or 0 for `limits.max_size`. Use `maxPublicationBytes` instead.
         package var maxMessageSize = 0
+        /// Whether clients and backends can ask who is in a room.
+        package var presence = false
+        /// Whether subscribers that ask for it are told who joins and leaves.
+        package var joinLeave = false
+        /// Whether all subscribers are told.
+        package var forcesJoinLeave = false
 
         /// The only role of clients without a token.
         package static let anonymousRole = "anonymous"
@@ -204,6 +210,13 @@ extension ClusterConfiguration.Namespace {
             zero: "the same as limits.max_size",
             "Largest payload of a publication; at most limits.max_size."
         ),
+        .boolean("presence", \.presence, "Whoever may read a room can ask who is in it. Not in Redis mode."),
+        .boolean(
+            "join_leave",
+            \.joinLeave,
+            "Subscribers that ask for it are told who joins and leaves a room. Not in Redis mode."
+        ),
+        .boolean("force_push_join_leave", \.forcesJoinLeave, "With join_leave: all subscribers are told."),
     ]
 }
 

@@ -186,6 +186,16 @@ extension ClusterConfiguration {
             if namespace.deliveryClass == .bestEffort, namespace.retention != log.retention {
                 problems.add("\(name).retention", "best_effort publications are not stored; leave retention out")
             }
+            if namespace.forcesJoinLeave, !namespace.joinLeave {
+                problems.add("\(name).force_push_join_leave", "needs join_leave = true")
+            }
+            for (key, isOn) in [("presence", namespace.presence), ("join_leave", namespace.joinLeave)]
+            where isOn && mode == .redis {
+                problems.add(
+                    "\(name).\(key)",
+                    "Redis mode has no presence; leave it out, or use backplane = \"cluster\""
+                )
+            }
         }
     }
 

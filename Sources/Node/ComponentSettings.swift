@@ -209,6 +209,11 @@ extension GatewayNamespace {
         publishBurst = namespace.publishBurst
         maxMessageSize = namespace.maxPublicationBytes(limits: configuration.limits)
         compression = namespace.compression
+        presence = PresenceRules(
+            answers: namespace.presence,
+            announces: namespace.joinLeave,
+            announcesToAll: namespace.forcesJoinLeave
+        )
         isAudited = namespace.deliveryClass == .retained
         heartbeat = Heartbeat(pingInterval: profile.pingInterval, pingTimeout: profile.pingTimeout)
     }

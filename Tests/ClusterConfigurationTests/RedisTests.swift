@@ -28,6 +28,22 @@ import Testing
         #expect(!forbidden.redisEnabled && forbidden.mode == .standalone && forbidden.replicationFactor == 1)
     }
 
+    @Test(
+        "presence is refused in Redis mode, and compared between the nodes of a cluster",
+        arguments: ["presence", "join_leave"]
+    )
+    func presence(key: String) throws {
+        let namespace = "[[namespace]]\nprefix = 'hall:'\n"
+        let on = try load([:], namespace + "\(key) = true")
+        let hall = on.namespace(for: Array("hall:1".utf8))
+        #expect(hall.presence == (key == "presence") && hall.joinLeave == (key == "join_leave"))
+        #expect(try on.comparedValues != load([:], namespace).comparedValues)
+        let error = #expect(throws: ConfigurationError.self) {
+            try load([:], "cluster.backplane = 'redis'\n" + namespace + "\(key) = true")
+        }
+        #expect(error?.problems.first?.description.contains("\(key): Redis mode has no presence") == true)
+    }
+
     @Test("without REDIS_ variables, Redis has the documented defaults")
     func defaults() {
         let redis = ClusterConfiguration.Redis()

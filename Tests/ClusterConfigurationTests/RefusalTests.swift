@@ -73,6 +73,10 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
             ("stage = \"connect\"", "stage = \"upgrade\"", "auth.stage = \"upgrade\": needs auth.token_secret"),
             ("sync = \"always\"", "sync = \"often\"", "log.sync = \"often\": must be one of \"always\", \"everysec\""),
             ("sync = \"always\"", "sync_guaranteed = \"always\"", "log.sync_guaranteed = \"always\": unknown key"),
+            (
+                "# force_push_join_leave = false", "force_push_join_leave = true",
+                "namespace[prefix \"\"].force_push_join_leave: needs join_leave = true"
+            ),
             ("# compression = false", "history = 3", ".history = 3: unknown key"),
             ("ack_window = 256", "ack_timeout = \"30s\"", "limits.ack_timeout = \"30s\": unknown key"),
             (
