@@ -260,17 +260,7 @@ private struct CommandReader {
         try reader.object { (reader, name) throws(JSONError) in
             switch name {
             case "channel": request.channel = try reader.channel(limit: limits.channel)
-            case "limit":
-                let limit = try reader.signed() ?? 0
-                request.limit = limit < 0 ? nil : Int(limit)
-            case "since":
-                var since = StreamPosition()
-                let isPresent = try reader.object { (reader, name) throws(JSONError) in
-                    try since.member(name, &reader)
-                }
-                if isPresent { request.since = since }
-            case "reverse": request.reverse = try reader.boolean()
-            default: try reader.skip()
+            default: try request.member(name, &reader)
             }
         }
         requireChannel(request.channel, &reader)
@@ -308,6 +298,23 @@ private struct CommandReader {
         requireChannel(channel, &reader)
         if !hasOffset || position.epoch == .none { reader.isBad = true }
         return .acknowledge(channel: channel, position: position)
+    }
+}
+
+extension HistoryRequest {
+    /// Reads one member other than the channel.
+    mutating func member(_ name: MemberName, _ reader: inout FieldReader) throws(JSONError) {
+        switch name {
+        case "limit":
+            let wanted = try reader.signed() ?? 0
+            limit = wanted < 0 ? nil : Int(wanted)
+        case "since":
+            var position = StreamPosition()
+            let isPresent = try reader.object { (reader, name) throws(JSONError) in try position.member(name, &reader) }
+            if isPresent { since = position }
+        case "reverse": reverse = try reader.boolean()
+        default: try reader.skip()
+        }
     }
 }
 

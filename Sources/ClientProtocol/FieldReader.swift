@@ -43,6 +43,22 @@ struct FieldReader {
         return true
     }
 
+    /// Reads the elements of the next array. `body` must read exactly one value per call. Any other value, and elements
+    /// beyond the limit, are skipped and set `isBad`.
+    mutating func list(limit: Int, _ body: (inout FieldReader) throws(JSONError) -> Void) throws(JSONError) {
+        guard try scanner.peek() == UInt8(ascii: "[") else {
+            isBad = true
+            return try skip()
+        }
+        try scanner.enterArray()
+        var count = 0
+        while try scanner.nextElement() {
+            count += 1
+            if count <= limit { try body(&self) } else { try skip() }
+        }
+        if count > limit { isBad = true }
+    }
+
     private static func expectNew(_ name: MemberName, at end: Int, from start: JSONScanner) throws(JSONError) {
         var earlier = start
         while let token = try earlier.nextMember(), token.range.lowerBound < end {

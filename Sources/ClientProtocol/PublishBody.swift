@@ -16,11 +16,27 @@ extension ServerAPI {
         _ body: ArraySlice<UInt8>,
         limits: ClientProtocolLimits = ClientProtocolLimits()
     ) throws(BodyRefusal) -> PublishRequest {
-        var fields = PublishFields(limits: limits)
+        var fields = PublishFields(limits: limits, isBroadcast: false)
         try readBody(body, limits, example: #"{"channel":"news","data":"hello"}"#) { (name, reader) throws(JSONError) in
             try fields.take(name, &reader)
         }
         return try fields.finish().get()
+    }
+
+    /// Reads the body of a broadcast, which has `channels` in place of `channel`. Returns a publish for each of them.
+    static func decodeBroadcast(
+        _ body: ArraySlice<UInt8>,
+        limits: ClientProtocolLimits
+    ) throws(BodyRefusal) -> [PublishRequest] {
+        var fields = PublishFields(limits: limits, isBroadcast: true)
+        try readBody(body, limits, example: #"{"channels":["a","b"],"data":1}"#) { (name, reader) throws(JSONError) in
+            try fields.take(name, &reader)
+        }
+        var request = try fields.finish().get()
+        return fields.channels.map { channel in
+            request.channel = channel
+            return request
+        }
     }
 
     static let channelForm = "the name of a room, a text of 1 to 255 bytes without control characters"
@@ -108,25 +124,38 @@ private struct PublishFields {
         ("version", "a whole number"),
         ("version_epoch", "a text"),
     ]
+    private static let knownOfBroadcast: [(name: StaticString, form: String)] =
+        [("channels", "a list of at most \(ServerAPI.channelLimit) names of rooms")] + Array(known.dropFirst())
 
     private let limits: ClientProtocolLimits
+    private let isBroadcast: Bool
+    private(set) var channels: [ArraySlice<UInt8>] = []
     private var request = PublishRequest()
     private var json: ArraySlice<UInt8>?
     private var hasBytes = false
     /// The first problem found. Others may be consequences of it.
     private var problem: String?
 
-    init(limits: ClientProtocolLimits) { self.limits = limits }
+    init(limits: ClientProtocolLimits, isBroadcast: Bool) {
+        self.limits = limits
+        self.isBroadcast = isBroadcast
+    }
 
     mutating func take(_ name: MemberName, _ reader: inout FieldReader) throws(JSONError) {
-        guard let known = PublishFields.known.first(where: { $0.name ~= name }) else {
-            let fields = PublishFields.known.map { $0.name.description }
+        let all = isBroadcast ? PublishFields.knownOfBroadcast : PublishFields.known
+        guard let known = all.first(where: { $0.name ~= name }) else {
+            let fields = all.map { $0.name.description }
             note(ServerAPI.unknown(String(decoding: reader.text(name), as: UTF8.self), among: fields))
             return try reader.skip()
         }
         reader.scanner.skipWhitespace()
         let before = reader.scanner
         switch name {
+        case "channels":
+            try reader.list(limit: ServerAPI.channelLimit) { (reader) throws(JSONError) in
+                let channel = try reader.channel(limit: limits.channel)
+                channels.append(channel)
+            }
         case "data": json = try reader.raw()
         case "b64data": hasBytes = try request.member(name, &reader, limits)
         // `delta` concerns how the server sends the message to subscribers. It does not change the message, so it can
@@ -163,7 +192,10 @@ private struct PublishFields {
     func finish() -> Result<PublishRequest, BodyRefusal> {
         var request = request
         var problem = problem
-        if request.channel.isEmpty { problem = problem ?? "channel is missing: the name of the room" }
+        if request.channel.isEmpty, channels.isEmpty {
+            let missing = isBroadcast ? "channels is missing, or empty" : "channel is missing: the name of the room"
+            problem = problem ?? missing
+        }
         if let json, !hasBytes {
             request.data = json
             request.isBinary = false

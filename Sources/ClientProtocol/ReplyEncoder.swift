@@ -141,10 +141,20 @@ package enum ReplyEncoder {
         to out: inout [UInt8]
     ) {
         reply(id, "history", 11, format, &out) { fields, out in
-            write(publications, 1, &fields, &out)
-            fields.epoch("epoch", 2, epoch, &out)
-            fields.number("offset", 3, offset, &out)
+            writeHistory(publications, epoch: epoch, offset: offset, &fields, &out)
         }
+    }
+
+    static func writeHistory(
+        _ publications: [OutgoingPublication],
+        epoch: UInt64,
+        offset: UInt64,
+        _ fields: inout MessageWriter,
+        _ out: inout [UInt8]
+    ) {
+        write(publications, 1, &fields, &out)
+        fields.epoch("epoch", 2, epoch, &out)
+        fields.number("offset", 3, offset, &out)
     }
 
     /// Each `client` id may occur only once. As our extension, `cursor` says where the list goes on.

@@ -2,102 +2,88 @@
 ///
 ///     /api/publish     {"channel": …, "data": …, …}       -> {"result": {"offset": n, "epoch": "…"}}
 ///     /api/broadcast   {"channels": […], "data": …, …}    -> {"result": {"responses": [{"result": …}, …]}}
+///     /api/batch       {"commands": [{"publish": …}, …]}  -> {"replies": [{"publish": …}, …]}
 ///     any error                                           -> {"error": {"code": n, "message": "…"}}
 ///
-/// The caller handles `X-API-Key` and the HTTP status. A publish has the same members as in the client protocol.
+/// The caller handles `X-API-Key` and the HTTP status. Publishes, histories and presence have the same members as in
+/// the client protocol.
 package enum ServerAPI {
-    /// The most channels in one broadcast.
+    /// The most channels in one broadcast or batch.
     package static let channelLimit = 1000
+    /// The most histories and lists of members in one batch, which bounds the size of its answer.
+    package static let listLimit = 32
 
-    /// Decodes a broadcast into its channels and a publish without a channel. Throws if the body is not exactly one
-    /// JSON value. Returns nil if the JSON is not a valid broadcast (bad request, 107). Slices share the storage of
-    /// `body`.
-    package static func decodeBroadcast(
-        _ body: ArraySlice<UInt8>,
-        limits: ClientProtocolLimits = ClientProtocolLimits()
-    ) throws(JSONError) -> (channels: [ArraySlice<UInt8>], publish: PublishRequest)? {
-        try read(body, limits) { (reader) throws(JSONError) in
-            var channels: [ArraySlice<UInt8>] = []
-            var publish = PublishRequest()
-            var payloads = 0
-            try reader.object { (reader, name) throws(JSONError) in
-                if case "channels" = name {
-                    try readChannels(&reader, limits, into: &channels)
-                } else if try publish.member(name, &reader, limits) {
-                    payloads += 1
-                }
-            }
-            if channels.isEmpty || payloads != 1 || !publish.channel.isEmpty { reader.isBad = true }
-            return (channels, publish)
-        }
-    }
-
-    private static func readChannels(
-        _ reader: inout FieldReader,
-        _ limits: ClientProtocolLimits,
-        into channels: inout [ArraySlice<UInt8>]
-    ) throws(JSONError) {
-        guard try reader.scanner.peek() == UInt8(ascii: "[") else {
-            reader.isBad = true
-            return try reader.skip()
-        }
-        try reader.scanner.enterArray()
-        while try reader.scanner.nextElement() {
-            let channel = try reader.channel(limit: limits.channel)
-            if channels.count < channelLimit { channels.append(channel) } else { reader.isBad = true }
-        }
-    }
-
-    private static func read<Request>(
-        _ body: ArraySlice<UInt8>,
-        _ limits: ClientProtocolLimits,
-        _ decode: (inout FieldReader) throws(JSONError) -> Request
-    ) throws(JSONError) -> Request? {
-        try body.withUnsafeBytes { raw -> Result<Request?, JSONError> in
-            var reader = FieldReader(raw, frame: body, from: 0, depthLimit: limits.depth)
-            do throws(JSONError) {
-                let request = try decode(&reader)
-                try reader.scanner.expectEnd()
-                return .success(reader.isBad ? nil : request)
-            } catch {
-                return .failure(error)
-            }
-        }.get()
-    }
-
-    /// Appends the result of a publish. `epoch` is nil for rooms without positions.
-    package static func appendPublishResult(
-        epoch: UInt64?,
-        offset: UInt64,
-        isDuplicate: Bool = false,
-        to out: inout [UInt8]
-    ) {
-        answer("result", &out) { fields, out in
-            ReplyEncoder.writeOutcome(epoch: epoch, offset: offset, isDuplicate: isDuplicate, &fields, &out)
-        }
-    }
-
-    package static func appendError(_ error: ClientError, to out: inout [UInt8]) { answer("error", &out, error.write) }
-
-    static func answer(_ name: StaticString, _ out: inout [UInt8], _ body: MessageWriter.Body) {
+    /// Appends the body of the response.
+    package static func append(_ result: ServerResult, to out: inout [UInt8]) {
         var answer = MessageWriter(.json, &out)
-        // No field number is needed, because the server API only uses JSON.
-        answer.message(name, 0, &out, body)
+        if case .batch = result {
+            result.write(&answer, &out)
+        } else {
+            write(.success(result), as: "result", &answer, &out)
+        }
         answer.end(&out)
     }
 
-    /// Appends the result of a broadcast. `append` writes the response for each channel, in the order of the request,
-    /// with `appendPublishResult` or `appendError`.
-    package static func appendBroadcastResult(
-        count: Int,
-        to out: inout [UInt8],
-        append: (Int, inout [UInt8]) -> Void
+    package static func appendError(_ error: ClientError, to out: inout [UInt8]) {
+        var answer = MessageWriter(.json, &out)
+        write(.failure(error), as: "result", &answer, &out)
+        answer.end(&out)
+    }
+
+    /// No field numbers are needed, because the server API only uses JSON.
+    fileprivate static func write(
+        _ outcome: Result<ServerResult, ClientError>,
+        as name: StaticString,
+        _ fields: inout MessageWriter,
+        _ out: inout [UInt8]
     ) {
-        JSONWriter.append(literal: "{\"result\":{\"responses\":[", to: &out)
-        for index in 0..<count {
-            if index > 0 { out.append(UInt8(ascii: ",")) }
-            append(index, &out)
+        switch outcome {
+        case .success(let result): fields.message(name, 0, &out, result.write)
+        case .failure(let error): fields.message("error", 0, &out, error.write)
         }
-        JSONWriter.append(literal: "]}}", to: &out)
+    }
+}
+
+/// The result of a `ServerCall`.
+package enum ServerResult: Sendable {
+    /// `epoch` is nil for rooms without positions.
+    case publish(epoch: UInt64?, offset: UInt64, isDuplicate: Bool)
+    /// In the order of the request.
+    case broadcast([Result<ServerResult, ClientError>])
+    case batch([Result<ServerResult, ClientError>])
+    /// `epoch` and `offset` are the room's last position.
+    case history([OutgoingPublication], epoch: UInt64, offset: UInt64)
+    /// `cursor` is nil on the last page.
+    case presence([ClientInfo], cursor: UInt64?)
+    case presenceStats(clients: UInt64, users: UInt64)
+
+    /// The name of the result among the replies of a batch.
+    private var name: StaticString {
+        switch self {
+        case .publish: "publish"
+        case .broadcast: "broadcast"
+        case .batch: "batch"
+        case .history: "history"
+        case .presence: "presence"
+        case .presenceStats: "presence_stats"
+        }
+    }
+
+    fileprivate func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+        switch self {
+        case .publish(let epoch, let offset, let isDuplicate):
+            ReplyEncoder.writeOutcome(epoch: epoch, offset: offset, isDuplicate: isDuplicate, &fields, &out)
+        case .broadcast(let outcomes):
+            fields.list("responses", 0, outcomes, &out) { ServerAPI.write($0, as: "result", &$1, &$2) }
+        case .batch(let outcomes):
+            fields.list("replies", 0, outcomes, &out) { outcome, fields, out in
+                ServerAPI.write(outcome, as: (try? outcome.get())?.name ?? "error", &fields, &out)
+            }
+        case .history(let publications, let epoch, let offset):
+            ReplyEncoder.writeHistory(publications, epoch: epoch, offset: offset, &fields, &out)
+        case .presence(let clients, let cursor): ReplyEncoder.writePresence(clients, cursor: cursor, &fields, &out)
+        case .presenceStats(let clients, let users):
+            ReplyEncoder.writePresenceStats(clients: clients, users: users, &fields, &out)
+        }
     }
 }

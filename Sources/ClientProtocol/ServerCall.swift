@@ -1,6 +1,9 @@
 /// A method of the server API: the last part of its path.
 package enum ServerMethod: String, CaseIterable, Sendable {
     case publish
+    case broadcast
+    case batch
+    case history
     case presence
     case presenceStats = "presence_stats"
 }
@@ -8,8 +11,29 @@ package enum ServerMethod: String, CaseIterable, Sendable {
 /// What a request to the server API asks for. Its byte slices share the storage of the body.
 package enum ServerCall: Equatable, Sendable {
     case publish(PublishRequest)
+    /// The same message for each of several rooms.
+    case broadcast([PublishRequest])
+    /// Calls that are no batches. Unless they are parallel, each begins when the one before is answered.
+    case batch([ServerCall], isParallel: Bool)
+    case history(HistoryRequest)
     case presence(channel: ArraySlice<UInt8>, PageRequest)
     case presenceStats(channel: ArraySlice<UInt8>)
+
+    /// The calls about one room each that this one consists of, in order.
+    package var steps: [ServerCall] {
+        switch self {
+        case .broadcast(let requests): requests.map { .publish($0) }
+        case .batch(let calls, _): calls.flatMap(\.steps)
+        case .publish, .history, .presence, .presenceStats: [self]
+        }
+    }
+
+    fileprivate var asksForList: Bool {
+        switch self {
+        case .history, .presence: true
+        case .publish, .broadcast, .batch, .presenceStats: false
+        }
+    }
 }
 
 extension ServerAPI {
@@ -19,48 +43,150 @@ extension ServerAPI {
         _ body: ArraySlice<UInt8>,
         limits: ClientProtocolLimits = ClientProtocolLimits()
     ) throws(BodyRefusal) -> ServerCall {
-        var page = PageRequest()
         switch method {
         case .publish: return .publish(try decodePublish(body, limits: limits))
+        case .broadcast: return .broadcast(try decodeBroadcast(body, limits: limits))
+        case .batch: return try decodeBatch(body, limits)
+        case .history: return .history(try decodeHistory(body, limits))
         case .presence:
-            let fields: KeyValuePairs = ["limit": "a whole number", "cursor": "the cursor in the former page's result"]
-            let channel = try readCall(body, limits, fields) { (name, reader) throws(JSONError) in
+            var page = PageRequest()
+            let fields = [("limit", "a whole number"), ("cursor", "the cursor in the former page's result")]
+            let channel = try readRoom(body, limits, fields) { (name, reader) throws(JSONError) in
                 try page.member(name, &reader)
             }
             return .presence(channel: channel, page)
-        case .presenceStats: return .presenceStats(channel: try readCall(body, limits, [:]) { _, _ in })
+        case .presenceStats: return .presenceStats(channel: try readRoom(body, limits, []) { _, _ in })
         }
     }
 
-    /// Reads a call about one room, and returns the room.
-    ///
-    /// - Parameters:
-    ///   - fields: the other fields, each with what it must be.
-    ///   - read: reads one of them.
-    private static func readCall(
+    private static func decodeHistory(
+        _ body: ArraySlice<UInt8>,
+        _ limits: ClientProtocolLimits
+    ) throws(BodyRefusal) -> HistoryRequest {
+        var request = HistoryRequest()
+        let fields = [
+            ("limit", "a whole number, or -1 for a full page"),
+            ("since", #"an object of "offset", a whole number, and "epoch", a text"#),
+            ("reverse", "true or false"),
+        ]
+        let channel = try readRoom(body, limits, fields) { (name, reader) throws(JSONError) in
+            try request.member(name, &reader)
+        }
+        request.channel = channel
+        return request
+    }
+
+    /// One mistake refuses the whole batch, so that it can be corrected and sent again.
+    private static func decodeBatch(
+        _ body: ArraySlice<UInt8>,
+        _ limits: ClientProtocolLimits
+    ) throws(BodyRefusal) -> ServerCall {
+        var commands: [(method: String, body: ArraySlice<UInt8>)] = []
+        var isParallel = false
+        let example: StaticString = #"{"commands":[{"publish":{"channel":"news","data":"hello"}}]}"#
+        let fields = [
+            ("commands", "a list of at most \(channelLimit) objects, each with one method"),
+            ("parallel", "true or false"),
+        ]
+        try readFields(body, limits, fields, example: example) { (name, reader) throws(JSONError) in
+            guard case "commands" = name else {
+                isParallel = try reader.boolean()
+                return
+            }
+            try reader.list(limit: channelLimit) { (reader) throws(JSONError) in
+                let before = commands.count
+                try reader.object { (reader, name) throws(JSONError) in
+                    let method = String(decoding: reader.text(name), as: UTF8.self)
+                    let value = try reader.scanner.value()
+                    if commands.count == before {
+                        commands.append((method, reader.slice(value.range)))
+                    } else {
+                        reader.isBad = true
+                    }
+                }
+                if commands.count == before { reader.isBad = true }
+            }
+        }
+        guard !commands.isEmpty else { throw BodyRefusal(isJSON: true, message: "commands is missing, or empty") }
+        var calls: [ServerCall] = []
+        var rooms = 0
+        for (index, command) in commands.enumerated() {
+            let call = try decodeCommand(command.method, command.body, index, limits)
+            calls.append(call)
+            rooms += call.steps.count
+            guard rooms <= channelLimit else {
+                throw BodyRefusal(isJSON: true, message: "a batch may name at most \(channelLimit) rooms: split it")
+            }
+        }
+        guard calls.count(where: \.asksForList) <= listLimit else {
+            let message = "a batch may have at most \(listLimit) commands history and presence: split it"
+            throw BodyRefusal(isJSON: true, message: message)
+        }
+        return .batch(calls, isParallel: isParallel)
+    }
+
+    private static func decodeCommand(
+        _ name: String,
+        _ body: ArraySlice<UInt8>,
+        _ index: Int,
+        _ limits: ClientProtocolLimits
+    ) throws(BodyRefusal) -> ServerCall {
+        let methods = ServerMethod.allCases.filter { $0 != .batch }
+        guard let method = methods.first(where: { $0.rawValue == name }) else {
+            throw BodyRefusal(
+                isJSON: true,
+                message: "commands[\(index)]: " + unknown(name, among: methods.map(\.rawValue))
+            )
+        }
+        do throws(BodyRefusal) {
+            return try decode(method, body, limits: limits)
+        } catch {
+            throw BodyRefusal(isJSON: true, message: "commands[\(index)].\(name): \(error.message)")
+        }
+    }
+
+    /// Reads a call about one room, and returns the room. `fields` and `read` are for the other fields.
+    private static func readRoom(
         _ body: ArraySlice<UInt8>,
         _ limits: ClientProtocolLimits,
-        _ fields: KeyValuePairs<String, String>,
+        _ fields: [(String, String)],
         _ read: (MemberName, inout FieldReader) throws(JSONError) -> Void
     ) throws(BodyRefusal) -> ArraySlice<UInt8> {
-        let known = [(key: "channel", value: channelForm)] + fields
         var channel: ArraySlice<UInt8> = []
-        var problem: String?
-        try readBody(body, limits, example: #"{"channel":"news"}"#) { (name, reader) throws(JSONError) in
-            let text = String(decoding: reader.text(name), as: UTF8.self)
-            guard let form = known.first(where: { $0.key == text })?.value else {
-                problem = problem ?? unknown(text, among: known.map(\.key))
-                return try reader.skip()
-            }
-            if text == "channel" {
+        let fields = [("channel", channelForm)] + fields
+        try readFields(body, limits, fields, example: #"{"channel":"news"}"#) { (name, reader) throws(JSONError) in
+            if case "channel" = name {
                 channel = try reader.channel(limit: limits.channel)
             } else {
                 try read(name, &reader)
             }
+        }
+        guard !channel.isEmpty else {
+            throw BodyRefusal(isJSON: true, message: "channel is missing: the name of the room")
+        }
+        return channel
+    }
+
+    /// - Parameters:
+    ///   - fields: the name of each field, and what it must be.
+    ///   - read: reads one of them.
+    private static func readFields(
+        _ body: ArraySlice<UInt8>,
+        _ limits: ClientProtocolLimits,
+        _ fields: [(String, String)],
+        example: StaticString,
+        _ read: (MemberName, inout FieldReader) throws(JSONError) -> Void
+    ) throws(BodyRefusal) {
+        var problem: String?
+        try readBody(body, limits, example: example) { (name, reader) throws(JSONError) in
+            let text = String(decoding: reader.text(name), as: UTF8.self)
+            guard let form = fields.first(where: { $0.0 == text })?.1 else {
+                problem = problem ?? unknown(text, among: fields.map(\.0))
+                return try reader.skip()
+            }
+            try read(name, &reader)
             if reader.isBad { problem = problem ?? "\(text) must be \(form)" }
         }
-        if channel.isEmpty { problem = problem ?? "channel is missing: the name of the room" }
         if let problem { throw BodyRefusal(isJSON: true, message: problem) }
-        return channel
     }
 }

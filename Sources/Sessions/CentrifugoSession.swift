@@ -624,25 +624,10 @@ final class CentrifugoSession: ClientSession {
     }
 
     private func history(_ id: UInt32, _ request: HistoryRequest) {
-        let room = RoomName(request.channel)
-        if let refusal = readRefusal(of: room) { return reply(id, refusal) }
-        edge.audit(.read, room, by: identity)
-        var since: Position?
-        if let wanted = request.since {
-            switch wanted.epoch {
-            case .none: since = Position(epoch: 0, offset: wanted.offset)
-            case .epoch(let epoch): since = Position(epoch: epoch, offset: wanted.offset)
-            case .foreign: return reply(id, .unrecoverablePosition)
-            }
+        let token = RequestToken(session: self.id, command: UInt64(id))
+        if let refusal = readRefusal(of: RoomName(request.channel)) ?? edge.read(request, by: identity, token) {
+            return reply(id, refusal)
         }
-        let page = edge.configuration.historyPage
-        edge.broker.history(
-            RequestToken(session: self.id, command: UInt64(id)),
-            room: room,
-            since: since,
-            limit: min(request.limit ?? page, page),
-            reverse: request.reverse
-        )
         asked()
     }
 

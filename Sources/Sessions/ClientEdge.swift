@@ -351,9 +351,12 @@ package final class ClientEdge {
             guard let session = session(token.session), session.settle(token.command, room) else { return }
             session.joined(token.command, room, result)
         case .history(let token, _, let result):
-            guard let session = session(token.session) else { return }
-            session.historyAnswered(token.command, result)
-            session.answered()
+            if let session = session(token.session) {
+                session.historyAnswered(token.command, result)
+                session.answered()
+            } else {
+                publisher(token.session)?.take(.history(result), to: token.command)
+            }
         case .gap(let id, let room, let gap): session(id)?.announce(gap, record(of: room), room)
         case .resubscribe(let id, let room): session(id)?.resubscribe(room)
         case .presenceChanged(let room, let events, let watchers): announce(events, in: room, to: watchers)
@@ -442,6 +445,23 @@ package final class ClientEdge {
         var id: [UInt8] = []
         messageIDs.append(epoch: record.epoch, offset: publication.offset, isStored: record.isStored, to: &id)
         return EncodedPublication.outgoing(publication, isStored: record.isStored, id: id)
+    }
+
+    /// Asks the broker for a page of a history that the client may read. Returns an error if it has not asked.
+    func read(_ request: HistoryRequest, by identity: Identity, _ token: RequestToken) -> ClientError? {
+        let room = RoomName(request.channel)
+        audit(.read, room, by: identity)
+        var since: Position?
+        if let wanted = request.since {
+            switch wanted.epoch {
+            case .none: since = Position(epoch: 0, offset: wanted.offset)
+            case .epoch(let epoch): since = Position(epoch: epoch, offset: wanted.offset)
+            case .foreign: return .unrecoverablePosition
+            }
+        }
+        let limit = min(request.limit ?? .max, configuration.historyPage)
+        broker.history(token, room: room, since: since, limit: limit, reverse: request.reverse)
+        return nil
     }
 
     /// Returns a publication for a history. Histories include expired messages.

@@ -18,52 +18,132 @@ struct ServerCalls {
     /// What the broker answers.
     enum Answer {
         case published(Result<PublishOutcome, RequestError>)
+        case history(Result<HistoryResult, RequestError>)
         case presence(Result<PresencePage, PresenceError>)
+    }
+
+    /// A call that is under way. Each of its steps is one request to the broker.
+    private final class Run {
+        let call: ServerCall
+        let steps: [ServerCall]
+        let identity: Identity
+        /// The request of the first step. The others have the following numbers.
+        let first: RequestToken
+        /// How many steps begin together, for those that have not begun.
+        var groups: ArraySlice<Int>
+        /// Of the steps that have begun. Nil until the broker has answered.
+        var outcomes: [Outcome?] = []
+        var unanswered = 0
+
+        init(_ call: ServerCall, by identity: Identity, _ first: RequestToken) {
+            self.call = call
+            let steps = call.steps
+            self.steps = steps
+            self.identity = identity
+            self.first = first
+            if case .batch(let calls, isParallel: false) = call {
+                groups = calls.map(\.steps.count)[...]
+            } else {
+                groups = [steps.count]
+            }
+        }
     }
 
     private let edge: ClientEdge
     /// The remaining allowance of the namespaces' publish rates.
     private var allowance = PublishAllowance()
-    /// The number of the last request to the broker. A late answer to a former one is recognized by it.
-    private var lastNumber: UInt64 = 0
-    private var wantsCounts = false
+    /// Numbers are not used again, so that a late answer to a former request is recognized.
+    private var nextNumber: UInt64 = 1
+    private var run: Run?
 
     init(_ edge: ClientEdge) { self.edge = edge }
 
-    /// Returns the outcome, or nil if it takes an answer of the broker.
+    /// Returns the outcome, or nil if it takes answers of the broker.
     mutating func begin(_ call: ServerCall, by identity: Identity, in session: SessionID) -> Outcome? {
-        lastNumber &+= 1
-        let token = RequestToken(session: session, command: lastNumber)
-        let failure: Failure?
-        switch call {
-        case .publish(let request): failure = publish(request, by: identity, token)
-        case .presence(let channel, let page):
-            failure = ask(PresenceQuery(RoomName(channel), page), by: identity, token)
-        case .presenceStats(let channel): failure = ask(PresenceQuery(room: RoomName(channel)), by: identity, token)
-        }
-        if let failure { return .failure(failure) }
-        edge.calledBroker()
-        return nil
+        let run = Run(call, by: identity, RequestToken(session: session, command: nextNumber))
+        nextNumber += UInt64(run.steps.count)
+        self.run = run
+        return advance(run)
     }
 
-    /// Returns the outcome, or nil if this is not the answer that it takes.
-    func take(_ answer: Answer, to number: UInt64) -> Outcome? {
-        guard number == lastNumber else { return nil }
+    /// Returns the outcome, or nil if it takes other answers.
+    mutating func take(_ answer: Answer, to number: UInt64) -> Outcome? {
+        guard let run, number >= run.first.command else { return nil }
+        let row = Int(number - run.first.command)
+        guard row < run.outcomes.count, case .none = run.outcomes[row] else { return nil }
+        run.outcomes[row] = outcome(of: run.steps[row], answer)
+        run.unanswered -= 1
+        return advance(run)
+    }
+
+    private mutating func advance(_ run: Run) -> Outcome? {
+        while run.unanswered == 0, let count = run.groups.popFirst() {
+            for row in run.outcomes.count..<(run.outcomes.count + count) {
+                let token = RequestToken(session: run.first.session, command: run.first.command + UInt64(row))
+                let failure = ask(run.steps[row], by: run.identity, token)
+                run.outcomes.append(failure.map { .failure($0) })
+                if failure == nil { run.unanswered += 1 }
+            }
+        }
+        guard run.unanswered == 0 else {
+            edge.calledBroker()
+            return nil
+        }
+        self.run = nil
+        var outcomes = run.outcomes.compactMap { $0 }[...]
+        return ServerCalls.outcome(of: run.call, from: &outcomes)
+    }
+
+    // MARK: Outcomes
+
+    /// Puts the outcome of a call together from those of its steps.
+    private static func outcome(of call: ServerCall, from steps: inout ArraySlice<Outcome>) -> Outcome {
+        switch call {
+        case .broadcast(let requests):
+            return .success(.broadcast(requests.map { _ in steps.removeFirst().mapError(\.error) }))
+        case .batch(let calls, _):
+            return .success(.batch(calls.map { outcome(of: $0, from: &steps).mapError(\.error) }))
+        case .publish, .history, .presence, .presenceStats: return steps.removeFirst()
+        }
+    }
+
+    private func outcome(of step: ServerCall, _ answer: Answer) -> Outcome {
         switch answer {
         case .published(.success(let outcome)):
-            guard let (position, isDuplicate) = outcome.accepted else {
-                return .failure(Failure(status: .badRequest, error: outcome.clientError))
-            }
+            guard let (position, isDuplicate) = outcome.accepted else { return .failure(Failure(outcome.clientError)) }
             return .success(.publish(epoch: position?.epoch, offset: position?.offset ?? 0, isDuplicate: isDuplicate))
+        case .history(.success(let page)):
+            let publications = page.publications.map { edge.outgoing($0, epoch: page.epoch) }
+            return .success(.history(publications, epoch: page.epoch, offset: page.offset))
         case .presence(.success(let page)):
-            guard !wantsCounts else { return .success(.presenceStats(clients: page.clients, users: page.users)) }
+            if case .presenceStats = step { return .success(.presenceStats(clients: page.clients, users: page.users)) }
             return .success(.presence(page.members.map { ClientInfo($0) }, cursor: page.next))
-        case .published(.failure(let error)): return .failure(Failure(error.clientError))
+        case .published(.failure(let error)), .history(.failure(let error)): return .failure(Failure(error.clientError))
         case .presence(.failure(let error)): return .failure(Failure(error.clientError))
         }
     }
 
     // MARK: Requests to the broker
+
+    /// Returns why the broker was not asked.
+    private mutating func ask(_ step: ServerCall, by identity: Identity, _ token: RequestToken) -> Failure? {
+        switch step {
+        case .publish(let request): return publish(request, by: identity, token)
+        case .history(let request):
+            let refusal = edge.readRefusal(of: RoomName(request.channel), by: identity)
+            return (refusal ?? edge.read(request, by: identity, token)).map { Failure($0) }
+        case .presence(let channel, let page):
+            return ask(query: PresenceQuery(RoomName(channel), page), by: identity, token)
+        case .presenceStats(let channel): return ask(query: PresenceQuery(room: RoomName(channel)), by: identity, token)
+        case .broadcast, .batch: preconditionFailure("a step is about one room")
+        }
+    }
+
+    private func ask(query: PresenceQuery, by identity: Identity, _ token: RequestToken) -> Failure? {
+        if let error = edge.presenceRefusal(of: query.room, by: identity) { return Failure(error) }
+        edge.broker.presence(token, query: query)
+        return nil
+    }
 
     private mutating func publish(_ request: PublishRequest, by identity: Identity, _ token: RequestToken) -> Failure? {
         let room = RoomName(request.channel)
@@ -97,13 +177,6 @@ struct ServerCalls {
             }
         }
         return reasons.isEmpty ? nil : PublishRequest.refusal(of: reasons)
-    }
-
-    private mutating func ask(_ query: PresenceQuery, by identity: Identity, _ token: RequestToken) -> Failure? {
-        if let error = edge.presenceRefusal(of: query.room, by: identity) { return Failure(error) }
-        wantsCounts = query.limit == 0
-        edge.broker.presence(token, query: query)
-        return nil
     }
 }
 

@@ -102,36 +102,16 @@ struct PlainProtocolTests {
         #expect(string(publish.idempotencyKey) == "k" && publish.timeToLive == 5)
         let skipping = try ServerAPI.decodePublish(slice(#"{"channel":"a","data":1,"skip_history":true}"#))
         #expect(skipping.unsupported == ["skip_history"])
-        let broadcast = try #require(try ServerAPI.decodeBroadcast(slice(#"{"channels":["a","b"],"data":1}"#)))
-        #expect(broadcast.channels.map(string) == ["a", "b"] && string(broadcast.publish.data) == "1")
-        for bad in [
-            #"{"data":1}"#, #"{"channels":[],"data":1}"#, #"{"channels":["a"]}"#, #"{"channels":[1],"data":1}"#,
-            #"{"channels":"a","data":1}"#,
-        ] {
-            #expect(try ServerAPI.decodeBroadcast(slice(bad)) == nil, "\(bad)")
-        }
-        let tooMany = (0...ServerAPI.channelLimit).map { "\"\($0)\"" }.joined(separator: ",")
-        #expect(try ServerAPI.decodeBroadcast(slice("{\"channels\":[\(tooMany)],\"data\":1}")) == nil)
-
-        #expect(
-            encoded { ServerAPI.appendPublishResult(epoch: 1, offset: 2, to: &$0) }
-                == #"{"result":{"offset":2,"epoch":"1"}}"#
-        )
-        #expect(encoded { ServerAPI.appendPublishResult(epoch: nil, offset: 0, to: &$0) } == #"{"result":{}}"#)
+        let published = ServerResult.publish(epoch: 1, offset: 2, isDuplicate: false)
+        #expect(encoded { ServerAPI.append(published, to: &$0) } == #"{"result":{"offset":2,"epoch":"1"}}"#)
+        let unstored = ServerResult.publish(epoch: nil, offset: 0, isDuplicate: false)
+        #expect(encoded { ServerAPI.append(unstored, to: &$0) } == #"{"result":{}}"#)
         #expect(
             encoded { ServerAPI.appendError(.unknownChannel, to: &$0) }
                 == #"{"error":{"code":102,"message":"unknown channel"}}"#
         )
         #expect(
-            encoded {
-                ServerAPI.appendBroadcastResult(count: 2, to: &$0) { index, out in
-                    if index == 0 {
-                        ServerAPI.appendPublishResult(epoch: 1, offset: 2, to: &out)
-                    } else {
-                        ServerAPI.appendError(.internalError, to: &out)
-                    }
-                }
-            }
+            encoded { ServerAPI.append(.broadcast([.success(published), .failure(.internalError)]), to: &$0) }
                 == #"{"result":{"responses":[{"result":{"offset":2,"epoch":"1"}},{"error":{"code":100,"#
                 + #""message":"internal server error","temporary":true}}]}}"#
         )

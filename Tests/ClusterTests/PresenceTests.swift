@@ -1,5 +1,7 @@
 import Testing
 
+@testable import vencejo
+
 extension RealProcesses {
     @Suite struct PresenceTests {
         @Test(

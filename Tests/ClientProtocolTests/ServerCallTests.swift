@@ -1,0 +1,71 @@
+import Primitives
+import Testing
+
+@testable import ClientProtocol
+
+@Suite struct ServerCallTests {
+    private static func list(_ element: String, _ count: Int) -> String {
+        "[" + Array(repeating: element, count: count).joined(separator: ",") + "]"
+    }
+
+    private func problem(_ method: ServerMethod, _ body: String) -> String {
+        do throws(BodyRefusal) {
+            _ = try ServerAPI.decode(method, slice(body))
+            return ""
+        } catch {
+            return error.message
+        }
+    }
+
+    @Test("a broadcast is a publish for each room, and a batch is its commands")
+    func steps() throws {
+        let broadcast = #"{"channels":["a","b"],"data":1,"idempotency_key":"k"}"#
+        let history = #"{"channel":"a","limit":-1,"since":{"offset":3,"epoch":"f"},"reverse":true}"#
+        let batch = #"{"commands":[{"broadcast":\#(broadcast)}, {"history": \#(history)}],"parallel":true}"#
+        let publishes = try ["a", "b"].map {
+            try ServerAPI.decodePublish(slice(#"{"channel":"\#($0)","data":1,"idempotency_key":"k"}"#))
+        }
+        let since = StreamPosition(offset: 3, epoch: .epoch(15))
+        let read = ServerCall.history(HistoryRequest(channel: slice("a"), limit: nil, since: since, reverse: true))
+        let call = try ServerAPI.decode(.batch, slice(batch))
+        #expect(call == .batch([.broadcast(publishes), read], isParallel: true))
+        #expect(call.steps == [.publish(publishes[0]), .publish(publishes[1]), read])
+    }
+
+    @Test(
+        "a wrong body is refused with the place of the mistake",
+        arguments: [
+            (ServerMethod.broadcast, #"{"data":1}"#, "channels is missing"),
+            (.broadcast, #"{"channels":[],"data":1}"#, "channels is missing, or empty"),
+            (.broadcast, #"{"channels":["a"]}"#, "data is missing"),
+            (.broadcast, #"{"channels":[1],"data":1}"#, "channels must be a list of at most 1000 names of rooms"),
+            (.broadcast, #"{"channels":"a","data":1}"#, "channels must be a list"),
+            (.broadcast, #"{"channel":"a","data":1}"#, #"unknown field "channel": did you mean channels?"#),
+            (.publish, #"{"channels":["a"],"data":1}"#, #"unknown field "channels": did you mean channel?"#),
+            (.history, #"{"channel":"a","since":3}"#, "since must be an object"),
+            (.batch, "{}", "commands is missing"),
+            (.batch, #"{"commands":[{}]}"#, "commands must be a list of at most 1000 objects, each with one method"),
+            (.batch, #"{"commands":[{"publish":{},"history":{}}]}"#, "commands must be a list"),
+            (.batch, #"{"commands":[{"batch":{}}]}"#, #"commands[0]: unknown field "batch": there are publish, "#),
+            (.batch, #"{"commands":[{"history":{"channel":"a"}},{"publish":{}}]}"#, "commands[1].publish: channel is"),
+        ]
+    )
+    func refusals(_ method: ServerMethod, _ body: String, _ start: String) {
+        #expect(problem(method, body).hasPrefix(start), "\(problem(method, body))")
+    }
+
+    @Test("broadcasts and batches are bounded in rooms and in lists")
+    func bounds() {
+        func broadcast(_ count: Int) -> String { #"{"channels":\#(Self.list(#""a""#, count)),"data":1}"# }
+        func batch(_ command: String, _ count: Int) -> String {
+            problem(.batch, #"{"commands":\#(Self.list(command, count))}"#)
+        }
+        #expect(problem(.broadcast, broadcast(1000)).isEmpty && !problem(.broadcast, broadcast(1001)).isEmpty)
+        #expect(batch(#"{"broadcast":\#(broadcast(500))}"#, 2).isEmpty)
+        #expect(batch(#"{"broadcast":\#(broadcast(501))}"#, 2).hasPrefix("a batch may name at most 1000 rooms"))
+        #expect(batch(#"{"presence_stats":{"channel":"a"}}"#, 1000).isEmpty)
+        #expect(batch(#"{"presence_stats":{"channel":"a"}}"#, 1001).hasPrefix("commands must be a list of at most"))
+        #expect(batch(#"{"history":{"channel":"a"}}"#, 32).isEmpty)
+        #expect(batch(#"{"presence":{"channel":"a"}}"#, 33).hasPrefix("a batch may have at most 32 commands"))
+    }
+}
