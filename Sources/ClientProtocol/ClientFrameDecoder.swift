@@ -120,7 +120,7 @@ private struct CommandReader {
         case "unsubscribe": set(.unsubscribe(channel: try onlyChannel(&reader)))
         case "publish": set(.publish(try PublishRequest.read(&reader, limits: limits)))
         case "history": set(.history(try history(&reader)))
-        case "presence": set(.presence(channel: try onlyChannel(&reader)))
+        case "presence": set(try presence(&reader))
         case "presence_stats": set(.presenceStats(channel: try onlyChannel(&reader)))
         case "rpc":
             let (method, data) = try rpc(&reader)
@@ -245,6 +245,7 @@ private struct CommandReader {
                     }
                 }
                 if isPresent { request.acknowledgement = acknowledgement }
+            case "join_leave": request.wantsJoinLeave = try reader.boolean()
             case "tf": if try !reader.isUnused() { request.unsupported.append("tf") }
             case "type": if try !reader.isUnused() { request.unsupported.append("type") }
             case "flag": request.rejectsUnrecovered = SubscribeRequest.rejectsUnrecovered(try reader.number())
@@ -259,21 +260,25 @@ private struct CommandReader {
         try reader.object { (reader, name) throws(JSONError) in
             switch name {
             case "channel": request.channel = try reader.channel(limit: limits.channel)
-            case "limit":
-                let limit = try reader.signed() ?? 0
-                request.limit = limit < 0 ? nil : Int(limit)
-            case "since":
-                var since = StreamPosition()
-                let isPresent = try reader.object { (reader, name) throws(JSONError) in
-                    try since.member(name, &reader)
-                }
-                if isPresent { request.since = since }
-            case "reverse": request.reverse = try reader.boolean()
-            default: try reader.skip()
+            default: try request.member(name, &reader)
             }
         }
         requireChannel(request.channel, &reader)
         return request
+    }
+
+    private func presence(_ reader: inout FieldReader) throws(JSONError) -> ClientCommand.Method {
+        var channel: ArraySlice<UInt8> = []
+        var page = PageRequest()
+        let limits = limits
+        try reader.object { (reader, name) throws(JSONError) in
+            switch name {
+            case "channel": channel = try reader.channel(limit: limits.channel)
+            default: try page.member(name, &reader)
+            }
+        }
+        requireChannel(channel, &reader)
+        return .presence(channel: channel, page)
     }
 
     private func acknowledge(_ reader: inout FieldReader) throws(JSONError) -> ClientCommand.Method {
@@ -293,6 +298,23 @@ private struct CommandReader {
         requireChannel(channel, &reader)
         if !hasOffset || position.epoch == .none { reader.isBad = true }
         return .acknowledge(channel: channel, position: position)
+    }
+}
+
+extension HistoryRequest {
+    /// Reads one member other than the channel.
+    mutating func member(_ name: MemberName, _ reader: inout FieldReader) throws(JSONError) {
+        switch name {
+        case "limit":
+            let wanted = try reader.signed() ?? 0
+            limit = wanted < 0 ? nil : Int(wanted)
+        case "since":
+            var position = StreamPosition()
+            let isPresent = try reader.object { (reader, name) throws(JSONError) in try position.member(name, &reader) }
+            if isPresent { since = position }
+        case "reverse": reverse = try reader.boolean()
+        default: try reader.skip()
+        }
     }
 }
 
