@@ -46,6 +46,14 @@ package struct Identity: Equatable, Sendable {
         if details[room]?.data.isEmpty == false { details[room]?.data = [] }
     }
 
+    /// The same client with the right to publish everywhere. It is for one decision about a room whose own token has
+    /// given that right.
+    package var asPublisher: Identity {
+        var widened = self
+        widened.rights = [RoomRight(pattern: Glob(Array("*".utf8)), actions: [.publish])]
+        return widened
+    }
+
     /// The room that only this user reads; nil for nobody in particular.
     package var personalRoom: RoomName? { user.isEmpty ? nil : RoomName([RoomName.ownerMark] + user) }
 

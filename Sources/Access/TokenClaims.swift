@@ -38,13 +38,16 @@ package struct RoomDetails: Equatable, Sendable {
     package var info: [UInt8] = []
     /// What the client gets when it enters the room: JSON, or other bytes. Empty: nothing.
     package var data: [UInt8] = []
+    /// The client may publish to the room while it is in it, whatever the namespace says.
+    package var mayPublish = false
 
-    package init(info: [UInt8] = [], data: [UInt8] = []) {
+    package init(info: [UInt8] = [], data: [UInt8] = [], mayPublish: Bool = false) {
         self.info = info
         self.data = data
+        self.mayPublish = mayPublish
     }
 
-    package var isEmpty: Bool { info.isEmpty && data.isEmpty }
+    package var isEmpty: Bool { info.isEmpty && data.isEmpty && !mayPublish }
 }
 
 /// Why a token was refused, in words for the developer of the program that made it.

@@ -59,6 +59,34 @@ extension ServerAPI {
         }
     }
 
+    /// Reads the body of `POST /api`, which names its method itself. Backends that were written for Centrifugo 4 or
+    /// earlier send it.
+    package static func decodeNamed(
+        _ body: ArraySlice<UInt8>,
+        limits: ClientProtocolLimits = ClientProtocolLimits()
+    ) throws(BodyRefusal) -> ServerCall {
+        var name = ""
+        var parameters: ArraySlice<UInt8> = []
+        let example: StaticString = #"{"method":"publish","params":{"channel":"news","data":"hello"}}"#
+        let fields = [("method", "the name of a method"), ("params", "an object")]
+        try readFields(body, limits, fields, example: example) { (field, reader) throws(JSONError) in
+            if case "method" = field {
+                name = String(decoding: try reader.text(), as: UTF8.self)
+            } else {
+                let value = try reader.scanner.value()
+                parameters = reader.slice(value.range)
+            }
+        }
+        guard !name.isEmpty, !parameters.isEmpty else {
+            throw BodyRefusal(isJSON: true, message: "the body must have a method and its params, as in \(example)")
+        }
+        guard let method = ServerMethod(rawValue: name) else {
+            let known = ServerMethod.allCases.map(\.rawValue).joined(separator: ", ")
+            throw BodyRefusal(isJSON: true, message: "unknown method \"\(name.prefix(40))\": there are \(known)")
+        }
+        return try decode(method, parameters, limits: limits)
+    }
+
     private static func decodeHistory(
         _ body: ArraySlice<UInt8>,
         _ limits: ClientProtocolLimits

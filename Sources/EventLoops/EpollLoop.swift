@@ -35,8 +35,8 @@ package enum UringUse: Sendable {
 }
 
 /// An event loop with one thread over epoll(7). NIO's own loops read sockets through channels, pipelines and buffers,
-/// which cost more per GET than the lookup of its key (docs/measurements.md). Here, `ByteStream`, `Listener` and
-/// `DatagramSocket` call the kernel directly. NIO's futures and tasks work as usual.
+/// which cost more per GET than the lookup of its key. Here, `ByteStream`, `Listener` and `DatagramSocket` call the
+/// kernel directly. NIO's futures and tasks work as usual.
 ///
 /// Each turn handles ready sockets, due timers, tasks from other threads, and the loop's own tasks, in this order, and
 /// then ends the turn of its shard. A task that is added by another task runs in the next turn, so tasks cannot starve

@@ -233,7 +233,9 @@ class ClientSession {
 
     /// Returns why a publication is refused, or nil if it is accepted.
     final func publishRefusal(of room: RoomName, bytes: Int) -> ClientError? {
-        edge.publishRefusal(of: room, bytes: bytes, by: identity, &allowance)?.error
+        let isAllowed = memberships.contains { $0.details.mayPublish && $0.name == room }
+        let publisher = isAllowed ? identity.asPublisher : identity
+        return edge.publishRefusal(of: room, bytes: bytes, by: publisher, &allowance)?.error
     }
 
     // MARK: Rooms

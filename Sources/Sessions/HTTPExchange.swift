@@ -19,6 +19,7 @@ final class HTTPExchange {
 
     private static let centrifugoPath = "/connection/websocket"
     private static let plainPath = "/ws"
+    private static let apiPath = "/api"
     private static let apiPaths = ServerMethod.allCases.map { (method: $0, path: "/api/" + $0.rawValue) }
 
     private unowned let connection: ClientConnection
@@ -38,7 +39,8 @@ final class HTTPExchange {
 
     // State of the current request.
     private var head: HTTPRequestHead?
-    private var method = ServerMethod.publish
+    /// Nil if the body names it.
+    private var method: ServerMethod?
     /// The request had the API key.
     private var isTrusted = false
     /// The address of the client whose body is being read, if it is audited.
@@ -141,11 +143,11 @@ final class HTTPExchange {
         }
         if head.method == .options { return answerOptions(head) }
         if isUpgrade { return upgrade(head) }
-        guard let method = HTTPExchange.method(of: head) else {
+        method = HTTPExchange.method(of: head)
+        guard method != nil || head.isPath(HTTPExchange.apiPath) else {
             let paths = HTTPExchange.apiPaths.map(\.path).joined(separator: ", ")
             return refuse(.notFound, "no such address: there are /connection/websocket, /ws and POST \(paths)")
         }
-        self.method = method
         beginCall(head)
     }
 
@@ -168,7 +170,7 @@ final class HTTPExchange {
     /// `OPTIONS /` as a health check.
     private func answerOptions(_ head: HTTPRequestHead) {
         let methods: String
-        if HTTPExchange.method(of: head) != nil {
+        if HTTPExchange.method(of: head) != nil || head.isPath(HTTPExchange.apiPath) {
             methods = "POST, OPTIONS"
         } else if head.isPath(HTTPExchange.centrifugoPath) || head.isPath(HTTPExchange.plainPath) {
             methods = "GET, HEAD, OPTIONS"
@@ -216,6 +218,10 @@ final class HTTPExchange {
                 ? "without auth.api_key the server API answers on loopback only"
                 : "a valid key is needed, in X-API-Key or as Authorization: apikey"
             return refuse(.unauthorized, reason, headers: [("WWW-Authenticate", "apikey")], as: .credentials)
+        }
+        // A balancer on this machine that blocks `/api/` lets `/api` through, and everybody would be on loopback.
+        guard method != nil || isTrusted else {
+            return refuse(.unauthorized, "/api needs auth.api_key; without it, use /api/publish", as: .credentials)
         }
         let isCentrifugo = edge.configuration.apiErrorsInBody || HTTPExchange.key(head)?.isCentrifugo == true
         responseForm.hasErrorsInBody = isCentrifugo && head.fields.text("x-centrifugo-error-mode") != "transport"
@@ -275,7 +281,11 @@ final class HTTPExchange {
     private func call(_ body: [UInt8]) {
         let call: ServerCall
         do throws(BodyRefusal) {
-            call = try ServerAPI.decode(method, body[...], limits: edge.protocolLimits)
+            if let method {
+                call = try ServerAPI.decode(method, body[...], limits: edge.protocolLimits)
+            } else {
+                call = try ServerAPI.decodeNamed(body[...], limits: edge.protocolLimits)
+            }
         } catch {
             // Centrifugo also answers invalid JSON with an HTTP status.
             if !error.isJSON { responseForm.hasErrorsInBody = false }

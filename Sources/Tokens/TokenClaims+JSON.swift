@@ -90,7 +90,9 @@ extension TokenClaims {
     }
 
     private static func details(_ members: JSONMembers) throws(TokenRefusal) -> RoomDetails? {
-        let details = RoomDetails(info: try info(members), data: try bytes(members, "data"))
+        // The other words of `allow` name rights that whoever is in the room has anyway.
+        let mayPublish = members.texts("allow")?.contains(Array("pub".utf8)) == true
+        let details = RoomDetails(info: try info(members), data: try bytes(members, "data"), mayPublish: mayPublish)
         return details.isEmpty ? nil : details
     }
 

@@ -18,6 +18,8 @@ struct PresenceTests {
         tokens.add("bob", user: "bob", rooms: ["all:hall"])
         tokens.add("ann-plan", user: "ann", for: "$plan")
         tokens.claims["ann-plan"]?.details[RoomName("$plan")] = RoomDetails(info: Array("7".utf8))
+        tokens.add("ann-desk", user: "ann", for: "$desk")
+        tokens.claims["ann-desk"]?.details[RoomName("$desk")] = RoomDetails(mayPublish: true)
         tokens.add("porter", user: "porter")
         tokens.claims["porter"]?.rights = [RoomRight(pattern: Glob(Array("$plan".utf8)), actions: [.presence])]
         return tokens
@@ -95,6 +97,25 @@ struct PresenceTests {
             #expect(try post(node, method, #"{"channel":"$plan"}"#).hasPrefix("403 "))
         }
         #expect(ask(porter, "subscribe", "$plan").contains(#""code":103"#))
+        await node.stop()
+    }
+
+    @Test("the token of a subscription can allow publishing to its room, and to no other, while the client is in it")
+    func publishing() async throws {
+        let node = try await start()
+        let (ann, _) = try connect(node, "ann")
+        func isDenied(_ room: String) -> Bool {
+            ann.say(#"{"id":9,"publish":{"channel":"\#(room)","data":1}}"#)
+            while let text = ann.text() {
+                if text.contains(#"{"id":9"#) { return text.contains(#""code":103"#) }
+            }
+            return true
+        }
+        ask(ann, "subscribe", "$plan", #","token":"ann-plan""#)
+        ask(ann, "subscribe", "$desk", #","token":"ann-desk""#)
+        #expect(!isDenied("$desk") && isDenied("$plan"))
+        ann.say(#"{"id":3,"unsubscribe":{"channel":"$desk"}}"#)
+        #expect(isDenied("$desk"))
         await node.stop()
     }
 

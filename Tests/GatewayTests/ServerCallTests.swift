@@ -46,6 +46,30 @@ struct ServerCallTests {
         await node.stop()
     }
 
+    @Test("a request to /api names its method in the body, as older backends do, and needs a key even on loopback")
+    func named() async throws {
+        let open = try await start()
+        let stranger = try RawClient(port: open.port)
+        stranger.send("POST /api HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{}")
+        #expect(stranger.response().status == 401)
+        await open.stop()
+
+        let node = try await TestNode.start { $0.apiKey = Array("k".utf8) }
+        let client = try RawClient(port: node.port)
+        func post(_ body: String) -> String {
+            client.send("POST /api HTTP/1.1\r\nHost: x\r\nX-API-Key: k\r\nContent-Length: \(body.utf8.count)\r\n\r\n")
+            client.send(body)
+            return client.response().body
+        }
+        #expect(
+            post(#"{"params":{"channel":"a","data":1},"method":"publish"}"#)
+                == #"{"result":{"offset":1,"epoch":"abc0"}}"#
+        )
+        #expect(post(#"{"method":"send","params":{}}"#).contains("there are publish"))
+        #expect(post(#"{"method":"publish"}"#).contains("a method and its params"))
+        await node.stop()
+    }
+
     @Test("history has pages and rights as for clients")
     func history() async throws {
         let node = try await start()

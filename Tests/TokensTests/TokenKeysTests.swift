@@ -297,6 +297,8 @@ import Testing
         #expect(subscription.connection == Array("c1".utf8) && subscription.info.isEmpty)
         let details = RoomDetails(info: Array(#"{"x":1}"#.utf8), data: Array("hi".utf8))
         #expect(subscription.details == [RoomName("a"): details])
+        #expect(try claims(#"{"channel":"a","allow":["hst"]}"#).details.isEmpty)
+        #expect(try claims(#"{"channel":"a","allow":["pub"]}"#).details[RoomName("a")]?.mayPublish == true)
     }
 
     @Test("a token for Centrifugo is not refused for what only gives rights, and the operator is told")
