@@ -29,6 +29,7 @@ final class ClusterMembers: @unchecked Sendable {
     /// Nil in standalone mode.
     private let mesh: NodeMesh?
     private let writer: LogWriter
+    private let directory: NodeDirectory
     private let events: EventLog
     private let logger: Logger
     /// Called once, when this node no longer belongs to the cluster.
@@ -55,6 +56,7 @@ final class ClusterMembers: @unchecked Sendable {
         hasSeeds = !setup.join.isEmpty
         self.mesh = mesh
         writer = storage.writer
+        directory = storage.directory
         self.events = events
         logger = setup.logger
         self.onLeft = onLeft
@@ -77,10 +79,14 @@ final class ClusterMembers: @unchecked Sendable {
 
     // MARK: The control group
 
-    /// Takes a list of members from the control group.
-    func adopt(_ said: MemberList) {
+    /// Takes a list of members from the control group, whose state has reached `version`.
+    func adopt(_ said: MemberList, version: UInt64) {
         let nodes = said.nodes
         let before = self.list
+        // After a start, the log is applied again, and may end before the last change of members. With that list, this
+        // node would refuse a new member, which may be the leader that it needs to learn of the change.
+        let isChange = Set(nodes.map(\.id)) != Set(before.nodes.map(\.id))
+        if isChange, version < directory.record.membersVersion { return }
         var list = said
         list.gossip = before.gossip
         // A replica that replays its log or lags behind reports old lists. The feature level never falls, and a node
@@ -99,6 +105,7 @@ final class ClusterMembers: @unchecked Sendable {
         }
         guard list != before else { return }
         save(list)
+        if isChange { directory.noteMembers(version: version) }
         for node in nodes where !before.nodes.contains(where: { $0.id == node.id }) && !before.nodes.isEmpty {
             events.append(kind: "member", "\(node.name) belongs to the cluster (\(node.id))")
             logger.notice("member added", metadata: ["node": "\(node.name)", "id": "\(node.id)"])

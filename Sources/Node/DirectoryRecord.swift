@@ -13,6 +13,9 @@ struct DirectoryRecord: Equatable, Sendable {
     /// The cluster that the directory belongs to, and when it was founded. Nil until the control group has said so.
     var cluster: ClusterID?
     var founded: Timestamp = 0
+    /// The version of the control group's state at the last change of members. `MemberList` has no room for it, because
+    /// older programs read that file.
+    var membersVersion: UInt64 = 0
     /// The `LOCK` file of the directory, which is made once and never replaced.
     var lock: FileBirth
     /// Names the time between two starts of the machine. After the next one, the page cache is gone.
@@ -77,10 +80,12 @@ struct DirectoryRecord: Equatable, Sendable {
                 }
                 let (high, low) = (try reader.read(UInt64.self), try reader.read(UInt64.self))
                 let founded = try reader.readVarint()
+                let membersVersion = try reader.readVarint()
                 let lock = FileBirth(inode: try reader.read(UInt64.self), time: try reader.read(UInt64.self))
                 var record = DirectoryRecord(lock: lock, boot: try reader.readBytes(limit: 64, "boot id"))
                 record.cluster = high | low == 0 ? nil : ClusterID(high: high, low: low)
                 record.founded = founded
+                record.membersVersion = membersVersion
                 let flags = try reader.readByte()
                 (record.isClean, record.isUnconfirmed) = (flags & 1 != 0, flags & 2 != 0)
                 record.doubt = LogDoubt(rawValue: try reader.readByte()) ?? .all
@@ -98,6 +103,7 @@ struct DirectoryRecord: Equatable, Sendable {
         writer.write(cluster?.high ?? 0)
         writer.write(cluster?.low ?? 0)
         writer.writeVarint(founded)
+        writer.writeVarint(membersVersion)
         writer.write(lock.inode)
         writer.write(lock.time)
         writer.writeBytes(boot)

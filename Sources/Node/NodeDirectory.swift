@@ -45,6 +45,9 @@ final class NodeDirectory: Sendable {
         return true
     }
 
+    /// The saved list of members is that of this version of the control group's state.
+    func noteMembers(version: UInt64) { change { $0.membersVersion = version } }
+
     /// All logs of a shard have caught up with their leaders. Returns whether it was the last shard.
     func caughtUp(_ shard: Int, of shards: Int) -> Bool {
         settled.withLock { settled in

@@ -100,6 +100,7 @@ package struct NodeRecovery {
         record.doubt = .none
         record.isClean = true
         record.isUnconfirmed = false
+        record.membersVersion = 0
         try store.writeMeta(DirectoryRecord.file, record.encoded)
         try NodeMarks.forgetPeers(in: store)
         DirectoryRecord.removeSigns(in: directory)

@@ -70,10 +70,12 @@ struct NodeRuntime: Sendable {
     var logger: Logger { setup.logger }
 
     /// Carries out what a broker has decided. Called on a shard's loop.
-    func carryOut(_ decision: BrokerDecision) {
+    ///
+    /// - Parameter controlVersion: of the state of the control group that the broker has reached.
+    func carryOut(_ decision: BrokerDecision, controlVersion: UInt64) {
         switch decision {
         case .members(let nodes, let former, let level):
-            members.adopt(MemberList(nodes: nodes, former: former, featureLevel: level))
+            members.adopt(MemberList(nodes: nodes, former: former, featureLevel: level), version: controlVersion)
         case .cluster(let cluster): learn(cluster)
         case .caughtUp(let shard): if storage.directory.caughtUp(shard, of: inboxes.indices.count) { endDoubt() }
         case .records(let records): self.records.adopt(records)

@@ -192,7 +192,7 @@ final class ShardRuntime: @unchecked Sendable {
                 resp.handle(box.edge)
             }
             for event in box.events { node.journal.note(event) }
-            for decision in box.decisions { node.carryOut(decision) }
+            for decision in box.decisions { node.carryOut(decision, controlVersion: broker.control.version) }
             for (token, reply) in box.controlReplies { control.answered(token, reply) }
             box.removeAll()
             rounds += 1
