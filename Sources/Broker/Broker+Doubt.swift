@@ -1,3 +1,4 @@
+import Placement
 import Primitives
 import Raft
 
@@ -18,9 +19,16 @@ extension Broker {
             if replica.raft.endDoubtIfRepaired() { replica.mark() }
             if replica.raft.mayLackEnd { isOver = false }
         }
-        guard isOver else { return }
+        guard isOver, context.doubt != .all || !context.replicas.all.contains(where: awaitsRepair) else { return }
         context.doubt = .none
         outbox.decisions.append(.caughtUp(shard: settings.shard))
+    }
+
+    /// The replica's log has holes, and this node is to keep it.
+    private func awaitsRepair(_ replica: Replica) -> Bool {
+        guard replica.isFaulty else { return false }
+        guard let partition = replica.group.partition else { return true }
+        return placement?.replicas(of: partition).contains(settings.node) ?? false
     }
 
     /// Reports the partitions that were taken over in doubt, together, because a restored cluster has many.

@@ -277,7 +277,7 @@ extension Broker {
             replica.raft.membership.members.contains(node)
         else { return }
         if !replica.sender.isSending(to: node) { replica.raft.onPeerDamaged(node) }
-        guard replica.raft.hasCommittedInTerm, replica.raft.appliedIndex == replica.raft.commitIndex else { return }
+        guard replica.sender.mayRepair(node) else { return }
         sendSnapshot(of: replica, to: node)
     }
 
@@ -342,6 +342,8 @@ extension Broker {
             group: replica.group,
             membership: transfer.descriptor.membership,
             restored: restored,
+            // See `SnapshotSender.mayRepair`.
+            mayLackEnd: context.doubt == .all && transfer.descriptor.term < status.term,
             settings: replica.group == .control ? settings.controlRaft : settings.dataRaft,
             seed: context.random.next()
         )

@@ -45,11 +45,20 @@ final class SnapshotSender {
     /// The oldest entry that the transfers still need from the log.
     var firstEntry: LogIndex? { transfers.values.map(\.firstEntry).min() }
 
+    /// Whether a snapshot of this moment may go to a follower that has lost entries. It has to hold everything that was
+    /// committed with them, which the leader only knows once it has committed an entry of its own.
+    ///
+    /// A leader in doubt cannot wait for that: the other voters were restored, and it commits nothing until one of them
+    /// has its log. They stay in doubt after such a snapshot.
+    func mayRepair(_ node: NodeID) -> Bool {
+        guard replica.raft.appliedIndex == replica.raft.commitIndex else { return false }
+        return replica.raft.hasCommittedInTerm || (replica.raft.leadsInDoubt && replica.raft.membership.isVoter(node))
+    }
+
     /// Begins a transfer. `state` returns the state machine and its index, and is only called if the transfer begins.
     func begin(to node: NodeID, state: () -> (content: Content, index: LogIndex)) {
         guard transfers[node] == nil else { return }
-        let isComplete = replica.raft.hasCommittedInTerm && replica.raft.appliedIndex == replica.raft.commitIndex
-        guard isComplete || !replica.raft.isDamaged(node), !isEncoding, context.isReachable(node),
+        guard mayRepair(node) || !replica.raft.isDamaged(node), !isEncoding, context.isReachable(node),
             context.replicas.all.count(where: { $0.sender.isSending(to: node) }) < context.settings.parallelSyncs
         else {
             // Raft tries again when the node answers heartbeats, and a damaged node repeats its request.

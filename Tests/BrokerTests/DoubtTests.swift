@@ -128,6 +128,21 @@ import Testing
         )
     }
 
+    @Test("two restored nodes that need snapshots get them from the third, which cannot commit before that")
+    func twoTornImages() throws {
+        var (cluster, images) = try Self.begin()
+        try Self.publish(4, cluster)
+        images[1] = cluster.disk(1)
+        for number in 2...3 {
+            let row = try #require(images[number]?.firstIndex { $0.0 == GroupID(partition: PartitionID(0)) })
+            images[number]![row].1.isFaulty = true
+        }
+        try Self.restart(cluster, images, in: [2: .all, 3: .all])
+        cluster.run(milliseconds: 10_000)
+        for number in 1...3 { #expect(Self.head(cluster, number)?.next == 8) }
+        #expect(cluster.decisions.contains { if case (NodeID(3), .caughtUp) = $0 { true } else { false } })
+    }
+
     @Test("a node that has just started waits a moment for the others before it elects a leader with some of them")
     func meeting() throws {
         let (cluster, images) = try Self.begin()
