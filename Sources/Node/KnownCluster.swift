@@ -47,9 +47,9 @@ struct KnownCluster: Sendable {
     static func restored(_ storage: NodeStorage, _ sign: String) -> String {
         let holes = storage.hasLostRecords ? mixed : ""
         return
-            "\(storage.directory.path) was restored or moved (\(sign)), and may lack what this node has acknowledged. The "
-            + "node catches up before its votes count. Start all other members; if one is lost for good, see "
-            + "`vencejo recover`\(holes)"
+            "\(storage.directory.path) was restored or moved (\(sign)), and may lack what this node has "
+            + "acknowledged. The node catches up before its votes count. Start all other members; if one is lost for "
+            + "good, see `vencejo recover`\(holes)"
     }
 
     /// If all nodes have such logs, none can lead, and the operator has to know why.
