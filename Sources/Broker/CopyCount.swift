@@ -47,7 +47,8 @@ final class CopyCount {
     private func recount(_ replica: Replica) -> Bool {
         guard leads(replica) else { return false }
         let copies = replica.raft.upToDateVoters(within: context.settings.catchUpEntries, isInReach: context.isHeard)
-        let missing = max(0, wanted(of: replica.group) - copies)
+        // A joint membership still needs the old voters.
+        let missing = max(replica.raft.membership.isJoint ? 1 : 0, wanted(of: replica.group) - copies)
         let row = MissingCopies(group: replica.group, term: replica.raft.term, count: missing)
         guard rows[replica.row] != row else { return false }
         rows[replica.row] = row

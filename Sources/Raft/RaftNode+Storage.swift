@@ -9,6 +9,7 @@ extension RaftNode {
         !messages.isEmpty || !messagesAfterAppend.isEmpty || hasUnwritten || !readStates.isEmpty
             || !logReads.isEmpty || !snapshotNeeded.isEmpty || restoredSnapshot != nil || isReplicationDue
             || reads.isRoundDue || softState != emittedSoftState || hardState != emittedHardState || canApply
+            || hasLeftJoint
     }
 
     /// Whether there are entries to write. False while a snapshot is being installed, because on disk they would come
@@ -61,6 +62,9 @@ extension RaftNode {
         swap(&ready.snapshotNeeded, &snapshotNeeded)
         // Replies may depend on entries of an earlier write that has not finished. They must wait for it.
         if !ready.entries.isEmpty || (!ready.messagesAfterAppend.isEmpty && !writes.isEmpty) { ready.mustSync = true }
+        // An idle group would otherwise restart with the joint membership, and need a majority of voters that are gone.
+        if hasLeftJoint, hardState != writtenHardState { ready.mustSync = true }
+        hasLeftJoint = false
         if ready.mustSync {
             // Write the commit index no later than the entries, because the membership depends on it. A leader proposes
             // `.leaveJoint` only once the matching `.enterJoint` is committed. A replica that has the former on disk
@@ -163,6 +167,7 @@ extension RaftNode {
     }
 
     private mutating func install(_ changed: Membership) {
+        if membership.isJoint, !changed.isJoint { hasLeftJoint = true }
         membership = changed
         guard role == .leader else { return }
         installProgress()

@@ -141,6 +141,8 @@ package struct RaftNode: Sendable {
     var emittedHardState: HardState
     /// The hard state that was last handed out together with a write.
     var writtenHardState: HardState
+    /// A joint membership has ended since the last Ready, so the commit index has to be written.
+    var hasLeftJoint = false
 
     /// - Parameters:
     ///   - membership: the membership at `restored.snapshot?.index`, or the initial one.
