@@ -26,7 +26,7 @@ extension RealProcesses {
             }
         }
 
-        /// Makes `ending.crt` and `ending.key`: a certificate that is years old and ends tomorrow, before its authority.
+        /// Makes `ending.crt` and `ending.key`: an old certificate that ends tomorrow, before its authority.
         private func issueEnding(_ certificates: Certificates) throws {
             let settings = """
                 [ca]
