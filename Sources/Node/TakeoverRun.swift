@@ -72,7 +72,8 @@ final class TakeoverRun: Sendable {
         try await checkNodes(rooms)
 
         let began = MonotonicClock.now()
-        let pause = Takeover.Pause(number: WallClock.now(), limit: .seconds(10) + took * 3)
+        // The record keeps whole milliseconds.
+        let pause = Takeover.Pause(number: WallClock.now(), limit: .milliseconds(10_000 + 3 * took.milliseconds))
         try await change { record in
             guard record.pause == nil else { throw TakeoverRefusal("another node is finishing the takeover") }
             var paused = record

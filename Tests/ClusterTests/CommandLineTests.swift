@@ -124,7 +124,8 @@ extension RealProcesses {
                 let path = folder + "/" + (try #require(files.sorted().last))
                 var bytes = try [UInt8](Data(contentsOf: URL(fileURLWithPath: path)))
                 let used = try #require(bytes.lastIndex { $0 != 0 })
-                bytes[used / 3] ^= 0x40
+                // A single byte could be padding between two records.
+                for place in used / 3..<used / 3 + 24 { bytes[place] ^= 0x40 }
                 try Data(bytes).write(to: URL(fileURLWithPath: path))
                 let damaged = try await Executable.run(["log", "check", data])
                 #expect(damaged.exit == .code(1), "\(damaged.lines)")

@@ -251,6 +251,7 @@ struct DeliveryTests {
     @Test("a gap in a paused room is not told ahead of the messages before it")
     func gapWhilePaused() async throws {
         let node = try await TestNode.start {
+            $0.broadcastRoom = ""
             $0.writeLimit = 64 << 10
             $0.socketSendBuffer = 16 << 10
         }

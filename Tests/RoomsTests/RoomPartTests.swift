@@ -37,6 +37,7 @@ extension Partition {
     @Test("a room keeps its epoch, offsets, cursors and idempotency keys, and goes on behind them")
     func goesOn() throws {
         var partition = try Partition()
+        try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
         let cursor = RoomPart.Cursor(consumer: ConsumerName.make("phone".utf8, of: Array("ann".utf8)), offset: 8)
         let key = RoomPart.Key(key: Array("k".utf8), offset: 3, time: partition.now)
         #expect(try partition.store("a", 7..<7, cursors: [cursor], keys: [key]) == Position(epoch: 50, offset: 6))
@@ -50,6 +51,7 @@ extension Partition {
     @Test("a consumer without a user belongs to the first who comes, and a later pass moves consumers only forward")
     func consumers() throws {
         var partition = try Partition()
+        try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
         let phone = Array("phone".utf8)
         for offset: UInt64 in [2, 4, 3] {
             try partition.store("a", 1..<6, cursors: [RoomPart.Cursor(consumer: phone, offset: offset)])
