@@ -12,8 +12,8 @@ package struct DetourWork: Sendable {
 
 /// Changes who answers the hub, while its sessions stay in their rooms.
 ///
-/// A stored room leaves Redis when the pause begins, and keeps its live position. When it is registered again, on either
-/// side, its sessions read what they have missed since (`rejoin`).
+/// A stored room leaves Redis when the pause begins, and keeps its live position. When it is registered again, on
+/// either side, its sessions read what they have missed since (`rejoin`).
 extension Hub {
     /// A hub begins with `.cluster`. Another route must be set before its first session.
     package func follow(_ route: RoomRoute) {

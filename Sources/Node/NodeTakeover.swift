@@ -7,8 +7,8 @@ import NIOCore
 import Primitives
 import Rooms
 
-/// The shell of `TakeoverFollower`. While the cluster's rooms are in Redis, it connects the hubs to it, tells them their
-/// route, and writes the node's changes of the record.
+/// The shell of `TakeoverFollower`. While the cluster's rooms are in Redis, it connects the hubs to it, tells them
+/// their route, and writes the node's changes of the record.
 ///
 /// Confined to shard 0's loop, except for `firstRoute`, `carry` and the methods that are `async`.
 final class NodeTakeover: @unchecked Sendable {

@@ -13,8 +13,8 @@ package struct TakeoverRefusal: Error, CustomStringConvertible {
     package init(_ description: String) { self.description = description }
 }
 
-/// Finishes the takeover of the rooms from Redis, at the node that an operator has asked: copies the rooms while clients
-/// use them, lets all nodes pause, copies the rest, and removes the record.
+/// Finishes the takeover of the rooms from Redis, at the node that an operator has asked: copies the rooms while
+/// clients use them, lets all nodes pause, copies the rest, and removes the record.
 final class TakeoverRun: Sendable {
     private let node: NodeRuntime
     private let report: NodeReport

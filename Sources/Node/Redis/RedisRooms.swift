@@ -7,8 +7,8 @@ import RESP
 import RedisBackplane
 import Rooms
 
-/// Copies the rooms of Redis mode into the cluster. The cluster says how far each room is, so a pass copies only what is
-/// new, whichever node has made the one before. Nothing in Redis changes.
+/// Copies the rooms of Redis mode into the cluster. The cluster says how far each room is, so a pass copies only what
+/// is new, whichever node has made the one before. Nothing in Redis changes.
 final class RedisRooms {
     /// Rooms whose state is asked for together, and rooms whose messages are.
     private static let listed = 256
