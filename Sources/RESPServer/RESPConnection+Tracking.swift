@@ -204,7 +204,8 @@ extension RESPConnection {
             let unit = try? sent.bytes.withUnsafeBytes({ raw throws(DecodeError) in try KeyUnit(decoding: raw) })
         else { return [] }
         var named: Set<[UInt8]> = []
-        func add(_ arguments: [[UInt8]]) {
+        func add(_ call: [[UInt8]]) {
+            let arguments = ScriptCaller.plain(call)
             guard let row = arguments[0].withUnsafeBytes({ table.find($0) }) else { return }
             for key in table.commands[row].keyPositions(arguments) ?? [] { named.insert(arguments[key.index]) }
         }
