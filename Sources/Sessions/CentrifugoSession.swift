@@ -447,7 +447,7 @@ final class CentrifugoSession: ClientSession {
             let isOwn = identity.isAuthenticated && !wanted.isShared && !wanted.cursor.isEmpty
             options.consumer = ConsumerName.make(wanted.cursor, of: isOwn ? identity.user : [])
             membership.ackWindow = window
-            membership.cursor = ArraySlice(Array(wanted.cursor))
+            membership.cursor = Array(wanted.cursor)
         }
         join(membership, options)
     }
@@ -485,7 +485,7 @@ final class CentrifugoSession: ClientSession {
         var result = ClientProtocol.SubscribeResult()
         if let window = membership.ackWindow {
             result.acknowledgement = AcknowledgementGrant(
-                cursor: membership.cursor,
+                cursor: membership.cursor[...],
                 window: window,
                 offset: (success.publications.first?.offset ?? success.offset + 1) - 1
             )

@@ -20,7 +20,10 @@ class ClientSession {
         /// The server chose the room: it is in the connect reply, or `/ws` clients are in it from the start.
         let isServerSide: Bool
         var ackWindow: UInt32?
-        var cursor: ArraySlice<UInt8> = []
+        var cursor: [UInt8] = []
+        /// What the client's token says of it in this room. The flags that follow fit into its padding, which counts
+        /// with several memberships for each idle connection.
+        var details: RoomDetails
         /// The client has named a position to continue from.
         var recovers = false
         /// The client wants no subscription that cannot continue from that position.
@@ -31,8 +34,6 @@ class ClientSession {
         var hasToken = false
         /// The client has asked to be told who joins and leaves.
         var wantsJoinLeave = false
-        /// What the client's token says of it in this room.
-        var details: RoomDetails
         /// When the client needs a new token for this room, in milliseconds since 1970. Nil: never.
         var tokenEnd: Timestamp?
         /// When the subscription ends, unless the client has brought that token.
