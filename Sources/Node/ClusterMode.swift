@@ -52,7 +52,7 @@ extension NodeService {
             stopRequest: stopRequest,
             report: report,
             redisHealth: {
-                let used = await node.takeover.bridge() ?? redis
+                let used: RedisBridge? = await node.takeover.bridge() ?? redis
                 return await used?.health() ?? AdminRoutes.redisDisabled(standalone: isStandalone)
             },
             identity: storage.identity,

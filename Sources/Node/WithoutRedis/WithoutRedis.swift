@@ -18,7 +18,7 @@ enum RedisBridge: Sendable {
         on shard: Shard,
         _ events: EventLog,
         hub: @escaping (Int, HubMessage) -> Void
-    ) throws -> RedisBridge {
+    ) throws -> RedisBridge? {
         throw NodeError.withoutRedis
     }
 }
