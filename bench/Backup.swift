@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
 import Glibc
+import Primitives
 
 /// Measures what a backup does to publishers, and how long a backup and its restore take.
 struct Backup: ParsableCommand {
@@ -155,7 +156,7 @@ private struct Filling {
         let socket = try connectBlocking(port: port, timeoutMilliseconds: 60_000)
         defer { close(socket) }
         var progress = Progress()
-        var random = SystemRandomNumberGenerator()
+        var random = Xoshiro256(seed: 1)
         let total = mebibytes << 20 / Filling.size
         var sent = 0
         while sent < total {

@@ -24,6 +24,7 @@ struct Encodings: ParsableCommand {
     @Option(help: "Encodings separated by commas: \(Encoding.allCases.map(\.rawValue).joined(separator: ", ")).")
     var encodings = Encoding.allCases.map(\.rawValue).joined(separator: ",")
     @OptionGroup var servers: ServerOptions
+    @OptionGroup var beside: BesideOptions
     @OptionGroup var output: OutputOptions
     @OptionGroup var limits: ThresholdOptions
 
@@ -45,13 +46,15 @@ struct Encodings: ParsableCommand {
 
     func run() throws {
         let encodings = try chosen()
-        let cluster = try VencejoCluster(
-            name: "encodings",
-            nodeCount: 1,
-            binary: try servers.findVencejo(),
-            workspace: try servers.makeWorkspace()
-        ) { $0.compresses = true }
-        var results = [[FanoutRound.Result]](repeating: [], count: encodings.count)
+        let workspace = try servers.makeWorkspace()
+        let clusters = try beside.programs(servers).map { program in
+            let name = program.directory("encodings")
+            return try VencejoCluster(name: name, nodeCount: 1, binary: program.binary, workspace: workspace) {
+                $0.compresses = true
+            }
+        }
+        // By program, and then by encoding.
+        var all = clusters.map { _ in [[FanoutRound.Result]](repeating: [], count: encodings.count) }
         var progress = Progress()
         for round in 0..<rounds {
             for (index, encoding) in encodings.enumerated() {
@@ -59,25 +62,31 @@ struct Encodings: ParsableCommand {
                     "\(encoding.rawValue), round \(round + 1)",
                     Double(round * encodings.count + index) / Double(rounds * encodings.count)
                 )
-                let load = FanoutRound(
-                    backend: Deployment(cluster),
-                    room: ClusterFile.room("\(encoding.rawValue)-\(round)", bestEffort: true),
-                    subscribers: subscribers,
-                    size: size,
-                    inFlight: inFlight,
-                    messages: nil,
-                    seconds: seconds,
-                    encoding: encoding,
-                    filler: .words
-                )
-                results[index].append(try load.run())
+                for program in clusters.turns(in: round) {
+                    let load = FanoutRound(
+                        backend: Deployment(clusters[program]),
+                        room: ClusterFile.room("\(encoding.rawValue)-\(round)", bestEffort: true),
+                        subscribers: subscribers,
+                        size: size,
+                        inFlight: inFlight,
+                        messages: nil,
+                        seconds: seconds,
+                        encoding: encoding,
+                        filler: .words
+                    )
+                    all[program][index].append(try load.run())
+                }
             }
         }
         progress.finish()
-        cluster.stop()
+        for cluster in clusters { cluster.stop() }
 
+        var table = BesideTable()
+        for (index, encoding) in encodings.enumerated() where all.count > 1 {
+            table.add(encoding.rawValue, own: all[0][index], beside: all[1][index])
+        }
         var lines: [Measurement] = []
-        for (encoding, results) in zip(encodings, results) {
+        for (encoding, results) in zip(encodings, all[0]) {
             var line = Fanout.summary(
                 "\(size) bytes of JSON",
                 encoding.rawValue,
@@ -99,7 +108,8 @@ struct Encodings: ParsableCommand {
             benchmark: "encodings",
             machine: describeMachine(),
             parameters: [.init(name: "rounds", value: "\(rounds)"), .init(name: "seconds", value: format(seconds))],
-            measurements: lines
+            measurements: lines,
+            details: table.details
         )
         try output.finish(report, limits.thresholds)
     }

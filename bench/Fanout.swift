@@ -43,6 +43,7 @@ struct Fanout: ParsableCommand {
     @Option(help: "Targets separated by commas: \(Target.allCases.map(\.rawValue).joined(separator: ", ")).")
     var targets = "redis,best-effort,guaranteed,guaranteed-3"
     @OptionGroup var servers: ServerOptions
+    @OptionGroup var beside: BesideOptions
     @OptionGroup var output: OutputOptions
     @OptionGroup var limits: ThresholdOptions
 
@@ -70,71 +71,81 @@ struct Fanout: ParsableCommand {
         }
     }
 
+    /// A target whose servers run.
+    private struct Running {
+        var target: Target
+        var label: String
+        var backend: Deployment
+        /// Why its rounds were given up. The other targets can still be measured.
+        var failure: String?
+    }
+
+    /// - Parameter single: the program's cluster of one node, which two targets share.
+    private func start(
+        _ target: Target,
+        _ program: Program,
+        _ workspace: Workspace,
+        single: inout VencejoCluster?
+    ) throws -> Deployment {
+        func cluster(_ name: String, nodes: Int) throws -> VencejoCluster {
+            let name = program.directory(name)
+            return try VencejoCluster(name: name, nodeCount: nodes, binary: program.binary, workspace: workspace) {
+                $0.knowsUsers = target == .users
+            }
+        }
+        let started: VencejoCluster
+        switch target {
+        case .redis: preconditionFailure("Redis is no target of a vencejo program")
+        case .bestEffort, .guaranteed:
+            started = try single ?? cluster("single", nodes: 1)
+            single = started
+        case .users: started = try cluster("users", nodes: 1)
+        case .guaranteed3: started = try cluster("triple", nodes: 3)
+        }
+        var backend = Deployment(started, nodes: 0..<1)
+        backend.namesUsers = target == .users
+        return backend
+    }
+
+    /// Returns the targets that run, each with its counterpart of the program beside right behind it.
+    private func start(_ workspace: Workspace) throws -> (running: [Running], missing: [(Target, reason: String)]) {
+        var running: [Running] = []
+        var missing: [(Target, reason: String)] = []
+        var singles: [VencejoCluster?] = [nil, nil]
+        for target in try chosenTargets() {
+            if target != .redis {
+                do {
+                    for (index, program) in try beside.programs(servers).enumerated() {
+                        let backend = try start(target, program, workspace, single: &singles[index])
+                        running.append(Running(target: target, label: program.label(target.label), backend: backend))
+                    }
+                } catch let error as BenchError { missing.append((target, error.description)) }
+            } else if let reason = servers.redisIsMissing {
+                missing.append((target, reason))
+            } else {
+                let redis = try RedisServer(binary: findExecutable(servers.redisServer)!, workspace: workspace)
+                running.append(Running(target: target, label: target.label, backend: Deployment(redis: redis)))
+            }
+        }
+        return (running, missing)
+    }
+
     func run() throws {
         let workspace = try servers.makeWorkspace()
         let depths = try depths()
-        var running: [(target: Target, backend: Deployment)] = []
-        var missing: [(target: Target, reason: String)] = []
-        var single: VencejoCluster?
-        for target in try chosenTargets() {
-            switch target {
-            case .redis:
-                if let reason = servers.redisIsMissing {
-                    missing.append((target, reason))
-                } else {
-                    let binary = findExecutable(servers.redisServer)!
-                    let redis = try RedisServer(binary: binary, workspace: workspace)
-                    running.append((target, Deployment(redis: redis)))
-                }
-            case .bestEffort, .guaranteed:
-                do {
-                    let cluster =
-                        try single
-                        ?? VencejoCluster(
-                            name: "single",
-                            nodeCount: 1,
-                            binary: try servers.findVencejo(),
-                            workspace: workspace
-                        )
-                    single = cluster
-                    running.append((target, Deployment(cluster, nodes: 0..<1)))
-                } catch let error as BenchError { missing.append((target, error.description)) }
-            case .users:
-                do {
-                    let cluster = try VencejoCluster(
-                        name: "users",
-                        nodeCount: 1,
-                        binary: try servers.findVencejo(),
-                        workspace: workspace
-                    ) { $0.knowsUsers = true }
-                    var backend = Deployment(cluster, nodes: 0..<1)
-                    backend.namesUsers = true
-                    running.append((target, backend))
-                } catch let error as BenchError { missing.append((target, error.description)) }
-            case .guaranteed3:
-                do {
-                    let cluster = try VencejoCluster(
-                        name: "triple",
-                        nodeCount: 3,
-                        binary: try servers.findVencejo(),
-                        workspace: workspace
-                    )
-                    running.append((target, Deployment(cluster, nodes: 0..<1)))
-                } catch let error as BenchError { missing.append((target, error.description)) }
-            }
-        }
-
+        var (running, missing) = try start(workspace)
         var measurements: [Measurement] = []
-        var broken = [String?](repeating: nil, count: running.count)
+        var table = BesideTable()
         var progress = Progress()
         var done = 0.0
         for depth in depths {
             let scenario = "fan-out to \(subscribers), \(depth) in flight"
             var results = [[FanoutRound.Result]](repeating: [], count: running.count)
             for round in 0..<rounds {
-                for (index, entry) in running.enumerated() {
+                for index in running.turns(in: round) {
+                    let entry = running[index]
                     progress.show(
-                        "\(scenario): \(entry.target.label), round \(round + 1)",
+                        "\(scenario): \(entry.label), round \(round + 1)",
                         done / Double(depths.count * rounds * max(1, running.count))
                     )
                     let load = FanoutRound(
@@ -150,29 +161,22 @@ struct Fanout: ParsableCommand {
                         seconds: seconds
                     )
                     done += 1
-                    guard broken[index] == nil else { continue }
+                    guard entry.failure == nil else { continue }
                     do {
                         results[index].append(try load.run())
-                    } catch let error as BenchError {
-                        // The other targets can still be measured.
-                        broken[index] = error.description
-                    }
+                    } catch let error as BenchError { running[index].failure = error.description }
                 }
             }
             for (index, entry) in running.enumerated() {
-                if let reason = broken[index] {
-                    measurements.append(.notRun(scenario: scenario, target: entry.target.label, because: reason))
-                } else {
-                    measurements.append(
-                        Self.summary(
-                            scenario,
-                            entry.target.label,
-                            subscribers: subscribers,
-                            inFlight: depth,
-                            results[index]
-                        )
-                    )
+                if let reason = entry.failure {
+                    measurements.append(.notRun(scenario: scenario, target: entry.label, because: reason))
+                    continue
                 }
+                measurements.append(
+                    Self.summary(scenario, entry.label, subscribers: subscribers, inFlight: depth, results[index])
+                )
+                guard index > 0, running[index - 1].target == entry.target else { continue }
+                table.add("\(entry.target.label), \(depth) in flight", own: results[index - 1], beside: results[index])
             }
             for (target, reason) in missing {
                 measurements.append(.notRun(scenario: scenario, target: target.label, because: reason))
@@ -187,12 +191,11 @@ struct Fanout: ParsableCommand {
                 .init(name: "subscribers", value: "\(subscribers)"), .init(name: "size", value: "\(size)"),
                 .init(name: "rounds", value: "\(rounds)"),
             ],
-            measurements: measurements
+            measurements: measurements,
+            details: table.details
         )
-        report.breaches = missing.filter { $0.target != .redis }.map { "\($0.target.label): \($0.reason)" }
-        for (entry, reason) in zip(running, broken) {
-            if let reason { report.breaches.append("\(entry.target.label): \(reason)") }
-        }
+        report.breaches = missing.filter { $0.0 != .redis }.map { "\($0.0.label): \($0.reason)" }
+        report.breaches += running.compactMap { entry in entry.failure.map { "\(entry.label): \($0)" } }
         try output.finish(report, limits.thresholds)
     }
 

@@ -13,6 +13,7 @@ struct Idle: ParsableCommand {
     @Option(help: "Seconds to wait before each reading.")
     var settle = 3.0
     @OptionGroup var servers: ServerOptions
+    @OptionGroup var beside: BesideOptions
     @OptionGroup var output: OutputOptions
     @OptionGroup var limits: ThresholdOptions
 
@@ -21,28 +22,40 @@ struct Idle: ParsableCommand {
         guard (1024...65_536).contains(burst) else { throw ValidationError("--burst is 1024 to 65536") }
     }
 
+    private func measure(_ program: Program, _ workspace: Workspace) throws -> [Measurement] {
+        let name = program.directory("idle")
+        let cluster = try VencejoCluster(name: name, nodeCount: 1, binary: program.binary, workspace: workspace)
+        defer { cluster.stop() }
+        let load = IdleLoad(
+            server: cluster.servers[0],
+            port: cluster.file.nodes[0].gatewayPort,
+            isRedis: false,
+            connections: connections,
+            // An inbound message, including the command around the payload, may have at most 64 KiB.
+            burst: burst - 256,
+            settle: settle
+        )
+        return try load.run().map { line in
+            var line = line
+            line.target = program.label(line.target)
+            return line
+        }
+    }
+
     func run() throws {
         let workspace = try servers.makeWorkspace()
         var measurements: [Measurement] = []
         var failures: [String] = []
+        var table = BesideTable()
         do {
-            let cluster = try VencejoCluster(
-                name: "idle",
-                nodeCount: 1,
-                binary: try servers.findVencejo(),
-                workspace: workspace
-            )
-            let load = IdleLoad(
-                server: cluster.servers[0],
-                port: cluster.file.nodes[0].gatewayPort,
-                isRedis: false,
-                connections: connections,
-                // An inbound message, including the command around the payload, may have at most 64 KiB.
-                burst: burst - 256,
-                settle: settle
-            )
-            measurements += try load.run()
-            cluster.stop()
+            let programs = try beside.programs(servers)
+            var lines: [[Measurement]] = []
+            for program in programs { lines.append(try measure(program, workspace)) }
+            measurements += lines.joined()
+            for (own, other) in zip(lines[0], lines.count > 1 ? lines[1] : []) {
+                let bytes = [own, other].map { $0.bytesPerConnection ?? 0 }
+                table.add(own.scenario, "bytes per connection", own: [bytes[0]], beside: [bytes[1]])
+            }
         } catch let error as BenchError {
             failures.append(error.description)
             measurements.append(.notRun(scenario: "idle", target: "vencejo", because: error.description))
@@ -67,7 +80,8 @@ struct Idle: ParsableCommand {
             parameters: [
                 .init(name: "connections", value: "\(connections)"), .init(name: "burst", value: "\(burst)"),
             ],
-            measurements: measurements
+            measurements: measurements,
+            details: table.details
         )
         report.breaches = failures
         try output.finish(report, limits.thresholds)

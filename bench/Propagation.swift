@@ -24,6 +24,7 @@ struct Propagation: ParsableCommand {
     @Option(help: "Rounds of each delivery class: as often as this does each node publish.")
     var rounds = 2
     @OptionGroup var servers: ServerOptions
+    @OptionGroup var beside: BesideOptions
     @OptionGroup var output: OutputOptions
     @OptionGroup var limits: ThresholdOptions
 
@@ -39,41 +40,43 @@ struct Propagation: ParsableCommand {
 
     func run() throws {
         let workspace = try servers.makeWorkspace()
-        let cluster = try VencejoCluster(
-            name: "propagation",
-            nodeCount: nodes,
-            binary: try servers.findVencejo(),
-            workspace: workspace
-        )
+        let clusters = try beside.programs(servers).map { program in
+            let name = program.directory("propagation")
+            return try VencejoCluster(name: name, nodeCount: nodes, binary: program.binary, workspace: workspace)
+        }
         var progress = Progress()
-        var results: [(label: String, rounds: [FanoutRound.Result])] = [("best effort", []), ("guaranteed", [])]
+        let labels = ["best effort", "guaranteed"]
+        // By program, and then by delivery class.
+        var results = clusters.map { _ in [[FanoutRound.Result]](repeating: [], count: labels.count) }
         for round in 0..<(rounds * nodes) {
-            for row in results.indices {
-                progress.show(
-                    "\(results[row].label), round \(round + 1)",
-                    Double(2 * round + row) / Double(2 * rounds * nodes)
-                )
-                let load = FanoutRound(
-                    backend: Deployment(cluster),
-                    room: ClusterFile.room("propagation-\(round)", bestEffort: row == 0),
-                    subscribers: subscribers,
-                    size: size,
-                    inFlight: inFlight,
-                    messages: nil,
-                    seconds: seconds,
-                    publisherPort: round % nodes
-                )
-                results[row].rounds.append(try load.run())
+            for (row, label) in labels.enumerated() {
+                progress.show("\(label), round \(round + 1)", Double(2 * round + row) / Double(2 * rounds * nodes))
+                for program in clusters.turns(in: round) {
+                    let load = FanoutRound(
+                        backend: Deployment(clusters[program]),
+                        room: ClusterFile.room("propagation-\(round)", bestEffort: row == 0),
+                        subscribers: subscribers,
+                        size: size,
+                        inFlight: inFlight,
+                        messages: nil,
+                        seconds: seconds,
+                        publisherPort: round % nodes
+                    )
+                    results[program][row].append(try load.run())
+                }
             }
         }
         progress.finish()
         var measurements: [Measurement] = []
         var spreads: [[String]] = []
-        for (label, rounds) in results {
+        var table = BesideTable()
+        let names = clusters[0].file.nodes.map(\.id)
+        for (row, label) in labels.enumerated() {
             let scenario = "\(label) to \(subscribers) on \(nodes) nodes, \(inFlight) in flight"
-            let lines = Self.lines(scenario, rounds, nodes: cluster.file.nodes.map(\.id), subscribers: subscribers)
+            let lines = Self.lines(scenario, results[0][row], nodes: names, subscribers: subscribers)
             measurements += lines
             spreads += Self.spread(scenario, lines)
+            if results.count > 1 { table.add(label, own: results[0][row], beside: results[1][row]) }
         }
         let report = BenchmarkReport(
             benchmark: "propagation",
@@ -90,7 +93,7 @@ struct Propagation: ParsableCommand {
                     columns: ["scenario", "figure", "fastest node ms", "slowest node ms", "slowest / fastest"],
                     rows: spreads
                 )
-            ]
+            ] + table.details
         )
         try output.finish(report, limits.thresholds)
     }

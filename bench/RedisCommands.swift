@@ -20,8 +20,6 @@ struct RedisCommands: ParsableCommand {
     var size = "32"
     @Option(help: "Nodes of the cluster. Clients are at one that does not own the keys, where there is one.")
     var nodes = 1
-    @Option(help: "Another vencejo program, such as the last release's, to be measured in the same rounds.")
-    var beside: String?
     @Option(help: "Event loops of a node; redis-server has one.")
     var threads = 1
     @Option(help: "Seconds of a round.")
@@ -37,6 +35,7 @@ struct RedisCommands: ParsableCommand {
     @Option(help: "Messages in flight in the Pub/Sub load.")
     var inFlight = 64
     @OptionGroup var servers: ServerOptions
+    @OptionGroup var beside: BesideOptions
     @OptionGroup var output: OutputOptions
     @OptionGroup var limits: ThresholdOptions
 
@@ -87,14 +86,10 @@ struct RedisCommands: ParsableCommand {
 
     func run() throws {
         let workspace = try servers.makeWorkspace()
-        var programs = [(label: "vencejo", directory: "shim", binary: try servers.findVencejo())]
-        if let beside {
-            guard let other = findExecutable(beside) else { throw BenchError("no vencejo program at \(beside)") }
-            programs.insert(("vencejo beside", "beside", other), at: 0)
-        }
+        let programs = Array(try beside.programs(servers).reversed())
         let clusters = try programs.map { program in
             try VencejoCluster(
-                name: program.directory,
+                name: program.directory("shim"),
                 nodeCount: nodes,
                 binary: program.binary,
                 workspace: workspace,
@@ -110,7 +105,7 @@ struct RedisCommands: ParsableCommand {
         }
         for (program, cluster) in zip(programs, clusters) {
             let port = try cluster.respPortBesideKeys()
-            targets.append(Target(label: program.label, servers: cluster.servers, port: port))
+            targets.append(Target(label: program.label("vencejo"), servers: cluster.servers, port: port))
         }
 
         var measurements: [Measurement] = []
