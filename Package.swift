@@ -57,8 +57,14 @@ func shell(_ name: String, _ dependencies: [Target.Dependency], _ more: [SwiftSe
     .target(name: name, dependencies: dependencies, swiftSettings: common + more)
 }
 
+// Whoever runs all tests compiles each suite in one piece. That takes a quarter less time, because the compiler then
+// expands the macros of the tests once instead of twice. After a change of one file, it takes longer.
+let inOnePiece =
+    optimized.isEmpty
+    ? [] : unsafe(["-whole-module-optimization", "-num-threads", "2", "-no-emit-module-separately-wmo"], .debug)
+
 func tests(_ name: String, _ dependencies: [Target.Dependency], resources: [Resource] = []) -> Target {
-    .testTarget(name: name, dependencies: dependencies, resources: resources, swiftSettings: common)
+    .testTarget(name: name, dependencies: dependencies, resources: resources, swiftSettings: common + inOnePiece)
 }
 
 let nioCore: Target.Dependency = .product(name: "NIOCore", package: "swift-nio")

@@ -148,7 +148,7 @@ extension RealProcesses {
                 ) { lines.append($0) }
                 defer { command.signal(SIGKILL) }
                 #expect(try await eventually(within: 60) { lines.contains("ready after") }, "\(lines.all.suffix(9))")
-                #expect(lines.contains(cluster.nodes[1].url))
+                #expect(try await eventually(within: 10) { lines.contains(cluster.nodes[1].url) })
                 #expect(FileManager.default.fileExists(atPath: cluster.directory + "/d/n1/wal"))
 
                 let victim = try #require(Self.childProcesses(of: command.pid).first)

@@ -56,6 +56,10 @@ public final class ThreadExecutor: TaskExecutor {
     /// Any thread may call it.
     public func enqueue(_ job: consuming ExecutorJob) {
         let job = UnownedJob(job)
+        // The runtime does not retain an executor for this call. The thread may be awake, run the job to the end of its
+        // test and release the executor, all before this function has come to its last line.
+        let retained = Unmanaged.passRetained(self)
+        defer { retained.release() }
         state.withLock { $0.jobs.append(job) }
         wake.post()
     }
