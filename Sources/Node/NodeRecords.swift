@@ -79,7 +79,7 @@ final class NodeRecords: @unchecked Sendable {
         share(changes)
         for (number, row) in pending {
             // The leader takes one change for each revision. After a change of leaders, it may be another's.
-            if row.requested != nil, row.rows.allSatisfy({ known.rows[$0.name] == $0.value }) {
+            if row.requested != nil, row.rows.allSatisfy({ known[$0.name] == $0.value }) {
                 end(number, .done)
             } else if let revision = row.revision, revision < known.revision {
                 end(number, .outdated)
@@ -118,7 +118,7 @@ final class NodeRecords: @unchecked Sendable {
         }
         redis?.setUsers(users, revision: known.revision)
         guard changes.contains(where: { $0.name.starts(with: NodeRecords.revoked) }) else { return }
-        let revocations = Revocations(rows(NodeRecords.revoked).compactMapValues { NodeRecords.times($0)?.since })
+        let revocations = Revocations(known.rows(NodeRecords.revoked).compactMapValues { NodeRecords.times($0)?.since })
         let isNew = self.revocations.withLock { known in
             defer { known = revocations }
             return known != revocations
@@ -127,15 +127,9 @@ final class NodeRecords: @unchecked Sendable {
         inboxes.post(.call { $0.gateway.use(revocations) })
     }
 
-    /// The rows with this prefix, by the rest of their names.
-    private func rows(_ prefix: [UInt8]) -> [[UInt8]: [UInt8]] {
-        let rows = known.rows.filter { $0.key.starts(with: prefix) }
-        return Dictionary(uniqueKeysWithValues: rows.map { (Array($0.key.dropFirst(prefix.count)), $0.value) })
-    }
-
     /// Nil unless the cluster's rooms are still in Redis.
     var takeover: Takeover? {
-        known.rows[Takeover.name].map { bytes in
+        known[Takeover.name].map { bytes in
             guard let record = try? Takeover(decoding: bytes) else {
                 logger.endProcess("the takeover's record is damaged")
             }
@@ -177,10 +171,9 @@ final class NodeRecords: @unchecked Sendable {
             .call { [self] runtime in
                 let now = WallClock.now()
                 // Rows of tokens that have expired are no longer needed.
-                var rows = known.rows.filter { row in
-                    row.key.starts(with: NodeRecords.revoked) && NodeRecords.times(row.value)?.until ?? 0 <= now
-                }.map { ClusterRecords.Change.Row(name: $0.key, value: nil) }
-                rows.removeAll { $0.name == NodeRecords.revoked + user }
+                var rows = known.rows(NodeRecords.revoked)
+                    .filter { $0.key != user && NodeRecords.times($0.value)?.until ?? 0 <= now }
+                    .map { ClusterRecords.Change.Row(name: NodeRecords.revoked + $0.key, value: nil) }
                 var value: ByteWriter?
                 if let period {
                     value = ByteWriter()

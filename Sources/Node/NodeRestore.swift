@@ -268,8 +268,8 @@ package final class NodeRestore {
             )
         }
         let whole = try restored(keepsRecords: true)
-        stock.users = whole.control.records.rows.keys.count { $0.starts(with: NodeRecords.users) }
-        stock.revocations = whole.control.records.rows.keys.count { $0.starts(with: NodeRecords.revoked) }
+        stock.users = whole.control.records.rows(NodeRecords.users).count
+        stock.revocations = whole.control.records.rows(NodeRecords.revoked).count
         let cluster = keepsRecords ? whole : try restored(keepsRecords: false)
         var random = Xoshiro256(seed: try SecureRandom.number())
         var items: [LogItem] = []

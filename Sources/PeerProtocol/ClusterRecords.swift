@@ -5,7 +5,9 @@ import Primitives
 package struct ClusterRecords: Equatable, Sendable {
     /// The number of changes so far.
     package private(set) var revision: UInt64 = 0
-    package private(set) var rows: [[UInt8]: [UInt8]] = [:]
+    /// The rows, spread by their names. Each revision is handed to other threads, so the next change has to copy what
+    /// it touches: with thousands of users, one bucket instead of them all.
+    private var buckets = [[[UInt8]: [UInt8]]](repeating: [:], count: 128)
     private var byteCount = 0
     /// The change that led to this revision, if it was made here.
     private var last: Change?
@@ -41,6 +43,18 @@ package struct ClusterRecords: Equatable, Sendable {
 
     package init() {}
 
+    package subscript(name: [UInt8]) -> [UInt8]? { buckets[bucket(of: name)][name] }
+
+    /// The rows whose names begin with `prefix`, by the rest of their names.
+    package func rows(_ prefix: [UInt8] = []) -> [[UInt8]: [UInt8]] {
+        let found = buckets.joined().filter { $0.key.starts(with: prefix) }
+        return Dictionary(uniqueKeysWithValues: found.map { (Array($0.key.dropFirst(prefix.count)), $0.value) })
+    }
+
+    private func bucket(of name: [UInt8]) -> Int {
+        Int(name.reduce(0) { SplitMix64.mix($0 &+ UInt64($1)) } % UInt64(buckets.count))
+    }
+
     /// Returns false if the change is made for another revision, or if there would be too much.
     package func accepts(_ change: Change) -> Bool {
         guard change.revision == revision else { return false }
@@ -48,7 +62,7 @@ package struct ClusterRecords: Equatable, Sendable {
         var seen: [[UInt8]: Int] = [:]
         for row in change.rows {
             let size = row.value.map { ClusterRecords.size(row.name, $0) } ?? 0
-            total += size - (seen[row.name] ?? rows[row.name].map { ClusterRecords.size(row.name, $0) } ?? 0)
+            total += size - (seen[row.name] ?? self[row.name].map { ClusterRecords.size(row.name, $0) } ?? 0)
             seen[row.name] = size
         }
         return total <= ClusterRecords.bytesMax
@@ -69,13 +83,14 @@ package struct ClusterRecords: Equatable, Sendable {
     /// Returns the rows that differ from those of an earlier table. The usual next revision is told without a search.
     package func changes(since former: ClusterRecords) -> [Change.Row] {
         if let last, revision == former.revision + 1, last.revision == former.revision { return last.rows }
-        let removed = former.rows.keys.filter { rows[$0] == nil }.map { Change.Row(name: $0, value: nil) }
-        let changed = rows.filter { former.rows[$0.key] != $0.value }.map { Change.Row(name: $0.key, value: $0.value) }
-        return removed + changed
+        let removed = former.buckets.joined().filter { self[$0.key] == nil }
+        let changed = buckets.joined().filter { former[$0.key] != $0.value }
+        return removed.map { Change.Row(name: $0.key, value: nil) }
+            + changed.map { Change.Row(name: $0.key, value: $0.value) }
     }
 
     package static func == (one: ClusterRecords, other: ClusterRecords) -> Bool {
-        one.revision == other.revision && one.rows == other.rows
+        one.revision == other.revision && one.buckets == other.buckets
     }
 
     /// After a recovery from the loss of a majority, some nodes may know changes that are lost. So their revisions must
@@ -83,9 +98,10 @@ package struct ClusterRecords: Equatable, Sendable {
     package mutating func skipRevisions() { if revision > 0 { revision += 1 << 32 } }
 
     private mutating func set(_ name: [UInt8], _ value: [UInt8]?) {
-        if let old = rows.removeValue(forKey: name) { byteCount -= ClusterRecords.size(name, old) }
+        let bucket = bucket(of: name)
+        if let old = buckets[bucket].removeValue(forKey: name) { byteCount -= ClusterRecords.size(name, old) }
         guard let value else { return }
-        rows[name] = value
+        buckets[bucket][name] = value
         byteCount += ClusterRecords.size(name, value)
     }
 
@@ -93,8 +109,9 @@ package struct ClusterRecords: Equatable, Sendable {
 
     package func encode(into writer: inout ByteWriter) {
         writer.writeVarint(revision)
+        let rows = buckets.joined().sorted { $0.key.lexicographicallyPrecedes($1.key) }
         writer.writeVarint(UInt64(rows.count))
-        for (name, value) in rows.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
+        for (name, value) in rows {
             writer.writeBytes(name)
             writer.writeBytes(value)
         }

@@ -13,6 +13,20 @@ import Testing
         return ClusterRecords.Change(revision: revision, rows: [row])
     }
 
+    @Test("a change costs about the same with ten times as many rows, although the former table is still in use")
+    func flat() {
+        func table(_ rows: Int) -> ClusterRecords {
+            let all = (0..<rows).map { ClusterRecords.Change.Row(name: Array("user\($0)".utf8), value: [1]) }
+            return ClusterRecords().changed(by: ClusterRecords.Change(revision: 0, rows: all))!
+        }
+        let tables = [1000: table(1000), 10_000: table(10_000)]
+        let ratio = growth(from: 1000, to: 10_000) { rows in
+            var records = tables[rows]!
+            for number in 0..<500 { records = records.changed(by: change(records.revision, "new\(number)", "on"))! }
+        }
+        #expect(ratio < 4)
+    }
+
     @Test("a change is made for one revision, and survives log and snapshot; without changes, old releases can read it")
     func state() throws {
         let table = PlacementTable(epoch: 1, replicas: [[NodeID(1)]])
@@ -29,11 +43,11 @@ import Testing
         let first = try ControlCommand(decoding: ControlCommand.write(change(0, "ann", "on")).encoded())
         let removal = try ControlCommand(decoding: ControlCommand.write(change(1, "ann", nil)).encoded())
         applied += [state.apply(first), state.apply(first)]
-        #expect(state.records.rows == [Array("ann".utf8): Array("on".utf8)])
+        #expect(state.records.rows() == [Array("ann".utf8): Array("on".utf8)])
         #expect(try ControlState(snapshot: state.encodeSnapshot()) == state)
         #expect(try ControlState(snapshot: state.encodeSnapshot(hasRecords: false)).records == ClusterRecords())
         applied += [state.apply(removal)]
-        #expect(applied == [true, true, false, true] && state.records.rows.isEmpty && state.records.revision == 2)
+        #expect(applied == [true, true, false, true] && state.records.rows().isEmpty && state.records.revision == 2)
         let huge = String(repeating: "x", count: ClusterRecords.bytesMax)
         applied = [state.apply(.write(change(2, "ann", huge)))]
         // Revisions that only lost nodes knew are not used again.
@@ -60,6 +74,6 @@ import Testing
         }
         try cluster.restart(2, restored: cluster.disk(2))
         cluster.run(milliseconds: 3000)
-        for number in 1...3 { #expect(cluster.broker(number).control.records.rows == expected) }
+        for number in 1...3 { #expect(cluster.broker(number).control.records.rows() == expected) }
     }
 }

@@ -51,11 +51,11 @@ import Testing
         #expect(new.cluster != nil && new.cluster != old.cluster)
         #expect(new.placement?.replicas == [[NodeID(77)], [NodeID(77)]] && new.placement?.epoch == 2)
         #expect(new.featureLevel == 3 && new.partitions == 1 && new.replicationFactor == 3)
-        #expect(new.records.rows == old.records.rows && new.records.revision > old.records.revision)
+        #expect(new.records.rows() == old.records.rows() && new.records.revision > old.records.revision)
         let snapshot = cluster.controlSnapshot(after: 9)
         #expect(try ControlState(snapshot: snapshot.state) == new)
         #expect(snapshot.descriptor.index == 10 && snapshot.descriptor.membership.voters == [NodeID(77)])
-        #expect(try Self.restored(keepsRecords: false).new.control.records.rows.isEmpty)
+        #expect(try Self.restored(keepsRecords: false).new.control.records.rows().isEmpty)
     }
 
     @Test("rooms go on with new epochs, keys as they are, both in a term in which nobody has voted")
