@@ -85,6 +85,8 @@ package struct AdminAccess: Sendable {
     static func need(isPost: Bool, path: String) -> Right {
         // A backup has everybody's messages, and the passwords' digests.
         if path.hasPrefix(AdminDispatcher.backup) { return .own }
+        // Nodes send these to each other. They can put anybody into any room.
+        if path.hasPrefix(AdminDispatcher.sessions) { return .own }
         if isPost { return ["/forget", "/gossip/keys"].contains(path) ? .own : .operate }
         return path == "/metrics" || path.hasPrefix("/health/") ? .monitor : .read
     }

@@ -91,13 +91,13 @@ final class AdminConnection: ChannelDuplexHandler {
         }
         received.removeFirst(head.byteCount)
         if !head.isKeepAlive { isLast = true }
-        guard head.contentLength ?? 0 <= AdminRequest.bodyLimit else {
-            throw .bodyTooLarge(limit: AdminRequest.bodyLimit)
+        guard head.contentLength ?? 0 <= AdminRequest.portBodyLimit else {
+            throw .bodyTooLarge(limit: AdminRequest.portBodyLimit)
         }
         if head.expectsContinue {
             context.writeAndFlush(wrapOutboundOut(ByteBuffer(string: "HTTP/1.1 100 Continue\r\n\r\n")), promise: nil)
         }
-        phase = .body(head, HTTPBodyReader(head, limit: AdminRequest.bodyLimit))
+        phase = .body(head, HTTPBodyReader(head, limit: AdminRequest.portBodyLimit))
     }
 
     private func takeBody(_ context: ChannelHandlerContext) throws(HTTPError) {

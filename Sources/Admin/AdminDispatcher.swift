@@ -4,11 +4,12 @@ import WebSocket
 /// Routes requests, whether they arrived on this node's port or were forwarded by another node.
 package struct AdminDispatcher: Sendable {
     private static let reads = [
-        "/metrics", "/health/live", "/health/ready", "/health/cluster", "/health/redis", "/status",
+        "/metrics", "/health/live", "/health/ready", "/health/cluster", "/health/redis", "/status", "/clients",
     ]
-    private static let commands = ControlCommands.all.map { "/\($0)" } + ["/drain", "/undrain"]
+    private static let commands = ControlCommands.all.map { "/\($0)" } + ["/drain", "/undrain", "/disconnect"]
     private static let json = "application/json"
     static let backup = "/backup/"
+    package static let sessions = "/sessions/"
 
     private let routes: AdminRoutes
 
@@ -42,6 +43,11 @@ package struct AdminDispatcher: Sendable {
         if path.hasPrefix(AdminDispatcher.backup) {
             return await backup(String(path.dropFirst(AdminDispatcher.backup.count)), parameters, request.isPost)
         }
+        if path.hasPrefix(AdminDispatcher.sessions), request.isPost,
+            let part = await routes.sessions?(String(path.dropFirst(AdminDispatcher.sessions.count)), request.body)
+        {
+            return AdminReply(node: routes.node, status: 200, contentType: "application/octet-stream", body: part)
+        }
         if path == "/takeover" {
             guard let takeover = routes.takeover else {
                 return refusal(409, "this node runs in Redis mode: see vencejo takeover --help")
@@ -57,6 +63,11 @@ package struct AdminDispatcher: Sendable {
         switch path {
         case "/drain": return outcome(await routes.drain(parameters["budget"]))
         case "/undrain": return outcome(await routes.undrain())
+        case "/clients", "/disconnect":
+            guard let clients = routes.clients else {
+                return refusal(409, "in Redis mode, a node does not reach the others' clients")
+            }
+            return outcome(await clients(request.isPost, parameters))
         case "/metrics": return reply(200, await routes.metrics(), type: PrometheusText.contentType)
         case "/health/live": return health(await routes.live())
         case "/health/ready": return health(await routes.ready())

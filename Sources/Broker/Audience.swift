@@ -110,25 +110,25 @@ struct Audience {
 
     // MARK: Queries
 
-    func answer(_ query: ChannelQuery) -> ChannelReply {
-        switch query {
-        case .names(let glob):
-            var names: [RoomName] = []
-            for (room, rows) in rooms
-            where rows.contains(where: { $0.subscribers > 0 }) && glob?.matches(self.names.channel(of: room)) != false {
-                names.append(room)
-            }
-            names.sort { $0.bytes.lexicographicallyPrecedes($1.bytes) }
-            return .names(names)
-        case .counts(let names):
-            return .counts(names.map { name in (rooms[name] ?? []).reduce(0) { $0 + UInt64($1.subscribers) } })
-        case .patterns:
-            var globs: [Glob] = []
-            var seen: Set<Glob> = []
-            for (_, _, patterns) in patterns {
-                for row in patterns.rows where seen.insert(row.pattern).inserted { globs.append(row.pattern) }
-            }
-            return .patterns(globs)
+    /// The rooms with subscribers whose channels match.
+    func rooms(matching glob: Glob?) -> [RoomName] {
+        var names: [RoomName] = []
+        for (room, rows) in rooms
+        where rows.contains(where: { $0.subscribers > 0 }) && glob?.matches(self.names.channel(of: room)) != false {
+            names.append(room)
         }
+        return names.sorted(by: RoomName.precedes)
+    }
+
+    func subscribers(of room: RoomName) -> UInt64 { (rooms[room] ?? []).reduce(0) { $0 + UInt64($1.subscribers) } }
+
+    /// Each pattern of any node, once.
+    var allPatterns: [Glob] {
+        var globs: [Glob] = []
+        var seen: Set<Glob> = []
+        for (_, _, patterns) in patterns {
+            for row in patterns.rows where seen.insert(row.pattern).inserted { globs.append(row.pattern) }
+        }
+        return globs
     }
 }

@@ -69,6 +69,8 @@ package struct BrokerStatus: Sendable {
     package var sessions: Int
     /// The members of the rooms with presence that this shard owns.
     package var presenceMembers: Int
+    /// The scheduled messages of the partitions that this shard owns.
+    package var scheduledMessages: Int
     /// Gaps that subscribers were told about.
     package var gapsAnnounced: UInt64
     package var counters: BrokerCounters
@@ -144,6 +146,7 @@ extension Broker {
             openDifferences: comparison.open,
             sessions: hub.sessionCount,
             presenceMembers: presenceMembers,
+            scheduledMessages: context.replicas.all.reduce(0) { $0 + ($1.roomOwner?.scheduledCount ?? 0) },
             gapsAnnounced: hub.gapsAnnounced,
             counters: counters,
             disk: context.disk,

@@ -200,6 +200,7 @@ package final class Broker: PeerMessageRouter {
             settleDoubt()
             tellDoubtful()
         }
+        hub.mayOrder = featureLevel >= 3
         checkLiveness()
         checkHold()
         var evictions = RaftLog.evictedTogether
@@ -466,7 +467,7 @@ package final class Broker: PeerMessageRouter {
         case .patternChanges(let partition, let token, let changes):
             roomOwner(partition)?.receive(changes, token: token, from: node)
         case .channelQuery(let partition, let token, let query):
-            guard let reply = roomOwner(partition)?.audience.answer(query) else { return }
+            guard let reply = roomOwner(partition)?.answer(query) else { return }
             context.send(.channelReply(partition, token: token, reply), to: node)
         case .keyRead(let read):
             if let owner = keyOwner(read.partition) {
@@ -667,6 +668,7 @@ package struct BrokerCounters: Sendable {
     package var publishesRefused: UInt64 = 0
     package var duplicates: UInt64 = 0
     package var bestEffortPublishes: UInt64 = 0
+    package var scheduledPublishes: UInt64 = 0
     package var fannedOut: UInt64 = 0
     package var entriesProposed: UInt64 = 0
     package var fetches: UInt64 = 0

@@ -171,6 +171,8 @@ package struct BrokerSettings: Sendable {
     /// The memory limit for keys that this node's file asks for.
     package var keyMemory = MemoryLimit()
     package var keyCategories = KeyCategories()
+    /// False for a node that only shows what a backup contains. Its scheduled messages stay where they are.
+    package var releasesScheduled = true
     /// The highest feature level that this program supports.
     package var featureLevel = BrokerSettings.supportedFeatureLevel
     /// The feature level that the cluster had agreed on when this node last ran.
@@ -189,7 +191,8 @@ package struct BrokerSettings: Sendable {
     /// - 1: the formats of version 0.1.0.
     /// - 2: rooms end, messages are moved within the log, and nodes pass on commands and exchange their clock readings.
     /// - 3: replicas that may lack something tell so when they vote, nodes report which copies are missing, the
-    ///   cluster agrees on the settings that have to be the same everywhere, and owners know who is in their rooms.
+    ///   cluster agrees on the settings that have to be the same everywhere, owners know who is in their rooms, and
+    ///   messages can be scheduled.
     package static let supportedFeatureLevel: UInt16 = 3
 
     package enum KeyAck: Sendable {

@@ -60,7 +60,7 @@ package struct ContentReader: Sendable {
         guard !isRestored else { return false }
         switch machine {
         case .control(let state): return state.records.revision == 0 && state.members.count <= 1
-        case .rooms(let state): return state.roomCount == 0 && state.era == 0
+        case .rooms(let state): return state.roomCount == 0 && state.era == 0 && state.scheduledCount == 0
         case .keys(let state): return state.keyspace.statistics.changes == 0
         }
     }

@@ -72,6 +72,7 @@ final class RoomOwner: Owner {
         sweep.finish(isWhole: false)
         adopting = 0
         configured = nil
+        state.forgetReleases()
     }
 
     /// The node is down, so its subscribers are removed.
@@ -128,27 +129,39 @@ final class RoomOwner: Owner {
         var results: [PublishedResults] = []
         var rooms: [(name: RoomName, epoch: UInt64, nodes: [NodeID], receivers: Int, publications: [Publication])] = []
         var roomRow: [RoomName: Int] = [:]
+        /// Returns the row of the room.
+        func spread(_ publication: Publication, in room: RoomName, _ epoch: UInt64) -> Int {
+            context.counters.publishesAccepted += 1
+            context.busyNames.sample(room, partition)
+            let row: Int
+            if let last = rooms.indices.last, rooms[last].name == room {
+                row = last
+            } else if let known = roomRow[room] {
+                row = known
+            } else {
+                let listeners = audience.listeners(to: room)
+                row = rooms.count
+                roomRow[room] = row
+                rooms.append((room, epoch, listeners.nodes, listeners.receivers, []))
+            }
+            if !rooms[row].nodes.isEmpty { rooms[row].publications.append(publication) }
+            return row
+        }
         for effect in effects {
             guard case .published(let relay, let sequence, let room, let outcome, let publication) = effect else {
-                if case .roomsEnded = effect { endings.ended() }
-                if case .moved(let upTo) = effect { sweepOn(from: upTo) }
+                switch effect {
+                case .roomsEnded: endings.ended()
+                case .moved(let upTo): sweepOn(from: upTo)
+                case .released(let room, let epoch, let publication):
+                    context.counters.scheduledPublishes += 1
+                    _ = spread(publication, in: room, epoch)
+                case .published, .cursorsMoved: break
+                }
                 continue
             }
             var row: Int?
             if let publication, case .appended(let position) = outcome {
-                context.counters.publishesAccepted += 1
-                context.busyNames.sample(room, partition)
-                if let last = rooms.indices.last, rooms[last].name == room {
-                    row = last
-                } else if let known = roomRow[room] {
-                    row = known
-                } else {
-                    let listeners = audience.listeners(to: room)
-                    row = rooms.count
-                    roomRow[room] = rooms.count
-                    rooms.append((room, position.epoch, listeners.nodes, listeners.receivers, []))
-                }
-                if let row, !rooms[row].nodes.isEmpty { rooms[row].publications.append(publication) }
+                row = spread(publication, in: room, position.epoch)
             } else if case .duplicate = outcome {
                 context.counters.duplicates += 1
             }
@@ -214,6 +227,39 @@ final class RoomOwner: Owner {
         context.send(.noted(partition, token: token), to: node)
     }
 
+    func answer(_ query: ChannelQuery) -> ChannelReply {
+        switch query {
+        case .names(let glob): .names(audience.rooms(matching: glob))
+        case .counts(let rooms): .counts(rooms.map { audience.subscribers(of: $0) })
+        case .patterns: .patterns(audience.allPatterns)
+        case .scheduled(let room, let place, let limit):
+            .scheduled(state.scheduled(in: room, after: place, limit: limit))
+        }
+    }
+
+    // MARK: Scheduled messages
+
+    /// The most that is released at one tick. Messages that are all due at midnight must not hold up the shard's other
+    /// partitions, nor fill the links to the followers.
+    private static let releases = (count: 2048, bytes: 1 << 20)
+
+    var scheduledCount: Int { isServing ? state.scheduledCount : 0 }
+
+    /// Proposes the scheduled messages that are due, unless earlier entries still wait for Raft.
+    private func releaseDue() {
+        guard let due = withState({ $0.nextRelease }), !hasQueued, context.settings.releasesScheduled else { return }
+        let time = timeOfEntry()
+        guard due <= time else { return }
+        var (count, bytes) = (0, 0)
+        while count < RoomOwner.releases.count, bytes < RoomOwner.releases.bytes,
+            let release = state.takeRelease(at: time)
+        {
+            count += 1
+            bytes += release.command.body.count
+            gather { $0.release(release) }
+        }
+    }
+
     // MARK: Reading
 
     func receive(_ request: FetchRequest, from node: NodeID) {
@@ -274,6 +320,7 @@ final class RoomOwner: Owner {
 
     override func housekeep() {
         presence?.tick()
+        if isServing { releaseDue() }
         guard isServing, now >= nextCare else { return }
         nextCare = now + context.settings.raftTick
         if mayHouseOver {

@@ -179,7 +179,7 @@ final class RoomRelay: Relay {
             guard let (token, hub, isCounted) = decide(result.sequence) else { continue }
             let answer: Result<PublishOutcome, RequestError>
             switch result.outcome {
-            case .appended, .duplicate, .duplicateUnknownOffset: answer = .success(result.outcome)
+            case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed: answer = .success(result.outcome)
             default:
                 // The command was refused because of a limit, or because of earlier commands of its producer.
                 if result.outcome == .limitReached { context.counters.publishesRefused += 1 }

@@ -22,10 +22,15 @@ package struct ClientCommand: Equatable, Sendable {
         case ping
         /// Our extension: the client has processed everything up to `position`.
         case acknowledge(channel: ArraySlice<UInt8>, position: StreamPosition)
+        /// Our extension: the client has failed at the message at `position`, and has processed all before it.
+        case refuse(channel: ArraySlice<UInt8>, position: StreamPosition, reason: ArraySlice<UInt8>)
         /// Well-formed JSON that is not a valid command. Reply with the error, or disconnect with 3501 if `id` is 0,
         /// because no reply is possible then.
         case invalid(ClientError)
     }
+
+    /// The most bytes of the reason in a `nack`.
+    static let reasonLimit = 1024
 
     /// The number that the reply repeats. 0 for `pong` and `send`.
     package let id: UInt32
@@ -122,6 +127,8 @@ package struct PublishRequest: Equatable, Sendable {
     package var timeToLive: UInt64 = 0
     /// A JSON object of strings.
     package var tags: ArraySlice<UInt8> = []
+    /// Nil: the message is published at once. Only the server API has these members.
+    package var schedule: ScheduleFields?
     /// Unsupported members that would change the meaning: `type`, `delta`, `version`, `version_epoch`, and
     /// `skip_history` if true.
     package var unsupported: [StaticStringName] = []

@@ -134,7 +134,8 @@ private struct CommandReader {
         case "ping":
             try reader.object { (reader, _) throws(JSONError) in try reader.skip() }
             set(.ping)
-        case "ack": set(try acknowledge(&reader))
+        case "ack": set(try acknowledge(&reader, isNegative: false))
+        case "nack": set(try acknowledge(&reader, isNegative: true))
         default: try reader.skip()
         }
     }
@@ -281,7 +282,8 @@ private struct CommandReader {
         return .presence(channel: channel, page)
     }
 
-    private func acknowledge(_ reader: inout FieldReader) throws(JSONError) -> ClientCommand.Method {
+    private func acknowledge(_ reader: inout FieldReader, isNegative: Bool) throws(JSONError) -> ClientCommand.Method {
+        var reason: ArraySlice<UInt8> = []
         var channel: ArraySlice<UInt8> = []
         var position = StreamPosition()
         var hasOffset = false
@@ -289,6 +291,7 @@ private struct CommandReader {
         try reader.object { (reader, name) throws(JSONError) in
             switch name {
             case "channel": channel = try reader.channel(limit: limits.channel)
+            case "reason" where isNegative: reason = try reader.text(limit: ClientCommand.reasonLimit)
             case "offset":
                 hasOffset = true
                 try position.member(name, &reader)
@@ -297,6 +300,7 @@ private struct CommandReader {
         }
         requireChannel(channel, &reader)
         if !hasOffset || position.epoch == .none { reader.isBad = true }
+        if isNegative { return .refuse(channel: channel, position: position, reason: reason) }
         return .acknowledge(channel: channel, position: position)
     }
 }

@@ -1,7 +1,7 @@
-/// Why a client may not connect, in the words of somebody who knows it, such as a backend.
+/// Why a client may not connect, or its call has failed, in the words of somebody who knows it, such as a backend.
 package struct ConnectRefusal: Error, Equatable, Sendable {
     package enum Answer: Equatable, Sendable {
-        /// Answers the connect command. SDKs try again later if the error is temporary, and give up otherwise.
+        /// Answers the command. SDKs try again later if the error is temporary, and give up otherwise.
         case error(ClientError)
         /// Ends the connection.
         case disconnect(Disconnect)

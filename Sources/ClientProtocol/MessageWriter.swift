@@ -176,6 +176,18 @@ struct MessageWriter {
         }
     }
 
+    /// Writes an array of strings, for the server API.
+    mutating func texts(_ name: StaticString, _ texts: [[UInt8]], _ out: inout [UInt8]) {
+        precondition(format == .json, "the client protocol has no such field")
+        object.name(name, &out)
+        out.append(UInt8(ascii: "["))
+        for (index, text) in texts.enumerated() {
+            if index > 0 { out.append(UInt8(ascii: ",")) }
+            JSONWriter.append(text: text[...], to: &out)
+        }
+        out.append(UInt8(ascii: "]"))
+    }
+
     /// Writes a JSON object of strings. In Protobuf, this is a map.
     mutating func strings(_ name: StaticString, _ number: UInt64, _ strings: ArraySlice<UInt8>, _ out: inout [UInt8]) {
         guard format == .protobuf else { return value(name, number, strings, &out) }

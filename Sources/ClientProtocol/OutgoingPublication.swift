@@ -12,6 +12,8 @@ package struct OutgoingPublication: Equatable, Sendable {
     package var tags: ArraySlice<UInt8>
     /// The publisher, if clients may know it.
     package var info: ClientInfo?
+    /// Our extension: how often this consumer has been given the message, from the second time on. Omitted if 0.
+    package var attempt: UInt64 = 0
 
     package init(
         data: ArraySlice<UInt8>,

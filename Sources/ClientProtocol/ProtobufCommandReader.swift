@@ -32,7 +32,7 @@ struct ProtobufCommandReader {
     }
 
     private mutating func method(_ field: Field) throws(ClientFrameError) -> ClientCommand.Method? {
-        guard (4...15).contains(field.number) || field.number == 1001 else { return nil }
+        guard (4...15).contains(field.number) || (1001...1002).contains(field.number) else { return nil }
         let message = bytes(field)
         switch field.number {
         case 4: return .connect(try connect(message))
@@ -52,7 +52,7 @@ struct ProtobufCommandReader {
             return .rpc(method: method, data: data)
         case 14: return .refresh(token: try text(1, of: message))
         case 15: return .subRefresh(channel: try onlyChannel(message), token: try text(2, of: message))
-        default: return try acknowledge(message)
+        default: return try acknowledge(message, isNegative: field.number == 1002)
         }
     }
 
@@ -286,7 +286,11 @@ struct ProtobufCommandReader {
         return call
     }
 
-    private mutating func acknowledge(_ message: ArraySlice<UInt8>) throws(ClientFrameError) -> ClientCommand.Method {
+    private mutating func acknowledge(
+        _ message: ArraySlice<UInt8>,
+        isNegative: Bool
+    ) throws(ClientFrameError) -> ClientCommand.Method {
+        var reason: ArraySlice<UInt8> = []
         var name: ArraySlice<UInt8> = []
         var position = StreamPosition()
         var reader = ProtobufReader(message)
@@ -295,11 +299,13 @@ struct ProtobufCommandReader {
             case 1: name = channel(field)
             case 2: position.offset = number(field)
             case 3: position.epoch = epoch(field)
+            case 4 where isNegative: reason = text(field, limit: ClientCommand.reasonLimit)
             default: break
             }
         }
         requireChannel(name)
         if position.epoch == .none { isBad = true }
+        if isNegative { return .refuse(channel: name, position: position, reason: reason) }
         return .acknowledge(channel: name, position: position)
     }
 }

@@ -67,14 +67,15 @@ extension ServerAPI {
     /// Names that other APIs use for the same fields.
     private static let synonyms = [
         "room": "channel", "topic": "channel", "message": "data", "content": "data", "payload": "data", "text": "data",
-        "key": "idempotency_key", "ttl": "ttl_ms",
+        "key": "idempotency_key", "ttl": "ttl_ms", "delay": "delay_ms", "publish_at": "publish_at_ms",
     ]
 
     static func unknown(_ name: String, among fields: [String]) -> String {
         let near =
             NearestName.find(name, among: fields)
             ?? synonyms[name.lowercased()].flatMap { fields.contains($0) ? $0 : nil }
-        let help = near.map { "did you mean \($0)?" } ?? "there are " + fields.joined(separator: ", ")
+        let all = fields.isEmpty ? "none" : fields.joined(separator: ", ")
+        let help = near.map { "did you mean \($0)?" } ?? "there are " + all
         return "unknown field \"\(name.prefix(40))\": \(help)"
     }
 
@@ -110,7 +111,7 @@ extension ServerAPI {
 
 /// The members of a publish that is being read.
 private struct PublishFields {
-    /// The supported fields and their types. Centrifugo's API has all of them except `ttl_ms` and `producer`.
+    /// The supported fields and their types. `ttl_ms`, `producer` and those for scheduling are our own.
     private static let known: [(name: StaticString, form: String)] = [
         ("channel", ServerAPI.channelForm),
         ("data", "JSON with at most 64 levels"),
@@ -123,6 +124,9 @@ private struct PublishFields {
         ("delta", "true or false"),
         ("version", "a whole number"),
         ("version_epoch", "a text"),
+        ("publish_at_ms", "a whole number of milliseconds since 1970, not of seconds"),
+        ("delay_ms", "a whole number of milliseconds, at most ten years"),
+        ("schedule_id", ServerAPI.scheduleIDForm),
     ]
     private static let knownOfBroadcast: [(name: StaticString, form: String)] =
         [("channels", "a list of at most \(ServerAPI.channelLimit) names of rooms")] + Array(known.dropFirst())
@@ -133,6 +137,8 @@ private struct PublishFields {
     private var request = PublishRequest()
     private var json: ArraySlice<UInt8>?
     private var hasBytes = false
+    private var schedule = ScheduleFields()
+    private var hasDelay = false
     /// The first problem found. Others may be consequences of it.
     private var problem: String?
 
@@ -158,6 +164,13 @@ private struct PublishFields {
             }
         case "data": json = try reader.raw()
         case "b64data": hasBytes = try request.member(name, &reader, limits)
+        case "publish_at_ms":
+            schedule.time = try reader.number(limit: ScheduleFields.latest)
+            if (1..<ScheduleFields.earliest).contains(schedule.time) { reader.isBad = true }
+        case "delay_ms":
+            hasDelay = try reader.scanner.peek() != UInt8(ascii: "n")
+            schedule.delay = try reader.number(limit: ScheduleFields.longest)
+        case "schedule_id": schedule.id = try reader.text(limit: 255)
         // `delta` concerns how the server sends the message to subscribers. It does not change the message, so it can
         // be ignored.
         case "delta":
@@ -204,6 +217,15 @@ private struct PublishFields {
             problem = problem ?? "data and b64data are both there: a message has one of them"
         } else if !hasBytes {
             problem = problem ?? "data is missing: the message, any JSON"
+        }
+        if schedule.time > 0 || hasDelay {
+            request.schedule = schedule
+            if schedule.time > 0, hasDelay {
+                problem = problem ?? "publish_at_ms and delay_ms are both there: choose one"
+            }
+            if request.producer != nil { problem = problem ?? "a scheduled message has no producer: leave it out" }
+        } else if !schedule.id.isEmpty {
+            problem = problem ?? "schedule_id needs publish_at_ms or delay_ms"
         }
         if let problem { return .failure(BodyRefusal(isJSON: true, message: problem)) }
         return .success(request)

@@ -1,6 +1,6 @@
 /// Encodes messages that are not replies: `{"push":{"channel":…,"<kind>":{…}}}` and the ping `{}`.
 ///
-/// `gap` and `dropped` are our extensions. Standard SDKs ignore pushes of an unknown kind.
+/// `gap`, `dropped` and `given_up` are our extensions. Standard SDKs ignore pushes of an unknown kind.
 package enum PushEncoder {
     private static func push(
         _ channel: ArraySlice<UInt8>,
@@ -57,6 +57,7 @@ package enum PushEncoder {
         positioned: Bool,
         epoch: UInt64?,
         offset: UInt64,
+        data: ArraySlice<UInt8> = [],
         as format: ClientFormat = .json,
         to out: inout [UInt8]
     ) {
@@ -67,6 +68,7 @@ package enum PushEncoder {
                 fields.number("offset", 5, offset, &out)
             }
             if positioned { fields.boolean("positioned", 6, true, &out) }
+            if !data.isEmpty { fields.value("data", 7, data, &out) }
         }
     }
 
@@ -124,6 +126,16 @@ package enum PushEncoder {
         }
     }
 
+    /// Our extension: the server has acknowledged everything up to `offset` in the consumer's place.
+    package static func appendGivenUp(
+        channel: ArraySlice<UInt8>,
+        offset: UInt64,
+        as format: ClientFormat = .json,
+        to out: inout [UInt8]
+    ) {
+        push(channel, "given_up", 1003, format, &out) { fields, out in fields.number("offset", 1, offset, &out) }
+    }
+
     /// Our extension: `count` best-effort publications were not sent to this client, because it reads too slowly or
     /// they had expired.
     package static func appendDropped(
@@ -147,6 +159,7 @@ extension OutgoingPublication {
         if offset > 0 { fields.number("offset", 6, offset, &out) }
         if time > 0 { fields.number("time", 9, time, &out) }
         if !id.isEmpty { fields.text("id", 1001, id, &out) }
+        if attempt > 0 { fields.number("attempt", 1002, attempt, &out) }
         if !tags.isEmpty { fields.strings("tags", 7, tags, &out) }
         if let info { fields.message("info", 5, &out, info.write) }
     }

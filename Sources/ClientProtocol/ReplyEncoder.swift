@@ -255,6 +255,25 @@ package enum ReplyEncoder {
     ) {
         reply(id, "ack", 1001, format, &out) { fields, out in fields.number("offset", 1, offset, &out) }
     }
+
+    /// Answers our `nack` command.
+    package static func appendRefusal(id: UInt32, as format: ClientFormat = .json, to out: inout [UInt8]) {
+        reply(id, "nack", 1002, format, &out) { _, _ in }
+    }
+
+    /// Answers a publish that has come as an `rpc` command. The data is the result of the server API.
+    package static func appendRPC(
+        id: UInt32,
+        _ result: ServerResult,
+        as format: ClientFormat,
+        to out: inout [UInt8]
+    ) {
+        var data: [UInt8] = []
+        var fields = MessageWriter(.json, &data)
+        result.write(&fields, &data)
+        fields.end(&data)
+        appendRPC(id: id, data: data[...], as: format, to: &out)
+    }
 }
 
 extension ClientError {

@@ -10,7 +10,7 @@
 package enum ServerAPI {
     /// The most channels in one broadcast or batch.
     package static let channelLimit = 1000
-    /// The most histories and lists of members in one batch, which bounds the size of its answer.
+    /// The most commands in one batch that answer with lists, which bounds the size of its answer.
     package static let listLimit = 32
 
     /// Appends the body of the response.
@@ -56,20 +56,37 @@ package enum ServerResult: Sendable {
     /// `cursor` is nil on the last page.
     case presence([ClientInfo], cursor: UInt64?)
     case presenceStats(clients: UInt64, users: UInt64)
+    /// The answer to a publish with a time.
+    case schedule(id: [UInt8], due: UInt64)
+    /// `cursor` is nil on the last page.
+    case scheduled([ListedMessage], total: UInt64, cursor: ScheduleCursor?)
+    case unschedule(wasWaiting: Bool)
+    case historyRemove(removed: UInt64)
+    case sessions(ServerMethod, SessionReport)
 
     /// The name of the result among the replies of a batch.
     private var name: StaticString {
         switch self {
-        case .publish: "publish"
+        case .publish, .schedule: "publish"
         case .broadcast: "broadcast"
         case .batch: "batch"
         case .history: "history"
         case .presence: "presence"
         case .presenceStats: "presence_stats"
+        case .scheduled: "scheduled"
+        case .unschedule: "unschedule"
+        case .historyRemove: "history_remove"
+        case .sessions(.subscribe, _): "subscribe"
+        case .sessions(.unsubscribe, _): "unsubscribe"
+        case .sessions(.disconnect, _): "disconnect"
+        case .sessions(.refresh, _): "refresh"
+        case .sessions(.connections, _): "connections"
+        case .sessions(.channels, _): "channels"
+        case .sessions: "info"
         }
     }
 
-    fileprivate func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+    func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
         switch self {
         case .publish(let epoch, let offset, let isDuplicate):
             ReplyEncoder.writeOutcome(epoch: epoch, offset: offset, isDuplicate: isDuplicate, &fields, &out)
@@ -84,6 +101,16 @@ package enum ServerResult: Sendable {
         case .presence(let clients, let cursor): ReplyEncoder.writePresence(clients, cursor: cursor, &fields, &out)
         case .presenceStats(let clients, let users):
             ReplyEncoder.writePresenceStats(clients: clients, users: users, &fields, &out)
+        case .schedule(let id, let due):
+            fields.text("schedule_id", 0, id[...], &out)
+            fields.number("publish_at_ms", 0, due, &out)
+        case .scheduled(let messages, let total, let cursor):
+            fields.list("messages", 0, messages, &out) { $0.write(&$1, &$2) }
+            fields.number("total", 0, total, &out)
+            if let cursor { fields.text("cursor", 0, cursor.text, &out) }
+        case .unschedule(let wasWaiting): fields.boolean("cancelled", 0, wasWaiting, &out)
+        case .historyRemove(let removed): fields.number("removed", 0, removed, &out)
+        case .sessions(let method, let report): report.write(as: method, &fields, &out)
         }
     }
 }

@@ -6,6 +6,16 @@ package enum ServerMethod: String, CaseIterable, Sendable {
     case history
     case presence
     case presenceStats = "presence_stats"
+    case historyRemove = "history_remove"
+    case scheduled
+    case unschedule
+    case subscribe
+    case unsubscribe
+    case disconnect
+    case refresh
+    case connections
+    case channels
+    case info
 }
 
 /// What a request to the server API asks for. Its byte slices share the storage of the body.
@@ -18,20 +28,26 @@ package enum ServerCall: Equatable, Sendable {
     case history(HistoryRequest)
     case presence(channel: ArraySlice<UInt8>, PageRequest)
     case presenceStats(channel: ArraySlice<UInt8>)
+    case historyRemove(channel: ArraySlice<UInt8>)
+    /// Lists the room's scheduled messages.
+    case scheduled(channel: ArraySlice<UInt8>, after: ScheduleCursor, limit: Int)
+    case unschedule(channel: ArraySlice<UInt8>, id: ArraySlice<UInt8>)
+    case sessions(SessionCall)
 
-    /// The calls about one room each that this one consists of, in order.
+    /// The calls that this one consists of, in order. Each of them is one request to the broker, or to all nodes.
     package var steps: [ServerCall] {
         switch self {
         case .broadcast(let requests): requests.map { .publish($0) }
         case .batch(let calls, _): calls.flatMap(\.steps)
-        case .publish, .history, .presence, .presenceStats: [self]
+        default: [self]
         }
     }
 
     fileprivate var asksForList: Bool {
         switch self {
-        case .history, .presence: true
-        case .publish, .broadcast, .batch, .presenceStats: false
+        case .history, .presence, .scheduled: true
+        case .sessions(let call): [.connections, .channels, .info].contains(call.method)
+        case .publish, .broadcast, .batch, .presenceStats, .historyRemove, .unschedule: false
         }
     }
 }
@@ -56,6 +72,14 @@ extension ServerAPI {
             }
             return .presence(channel: channel, page)
         case .presenceStats: return .presenceStats(channel: try readRoom(body, limits, []) { _, _ in })
+        case .historyRemove: return .historyRemove(channel: try readRoom(body, limits, []) { _, _ in })
+        case .scheduled: return try decodeScheduled(body, limits)
+        case .unschedule: return try decodeUnschedule(body, limits)
+        case .subscribe, .unsubscribe, .disconnect, .refresh, .connections, .channels, .info:
+            guard let call = try SessionCall(method, body, limits: limits) else {
+                preconditionFailure("\(method) has no fields")
+            }
+            return .sessions(call)
         }
     }
 
@@ -147,7 +171,7 @@ extension ServerAPI {
             }
         }
         guard calls.count(where: \.asksForList) <= listLimit else {
-            let message = "a batch may have at most \(listLimit) commands history and presence: split it"
+            let message = "a batch may have at most \(listLimit) commands that answer with lists: split it"
             throw BodyRefusal(isJSON: true, message: message)
         }
         return .batch(calls, isParallel: isParallel)
@@ -174,7 +198,7 @@ extension ServerAPI {
     }
 
     /// Reads a call about one room, and returns the room. `fields` and `read` are for the other fields.
-    private static func readRoom(
+    static func readRoom(
         _ body: ArraySlice<UInt8>,
         _ limits: ClientProtocolLimits,
         _ fields: [(String, String)],
@@ -198,7 +222,7 @@ extension ServerAPI {
     /// - Parameters:
     ///   - fields: the name of each field, and what it must be.
     ///   - read: reads one of them.
-    private static func readFields(
+    static func readFields(
         _ body: ArraySlice<UInt8>,
         _ limits: ClientProtocolLimits,
         _ fields: [(String, String)],

@@ -11,6 +11,8 @@ extension ClusterConfiguration {
         package var trustedProxies = ["127.0.0.0/8", "::1"]
         /// These proxies name the client by the PROXY protocol instead.
         package var takesProxyHeaders = false
+        /// The address of a backend that answers the `rpc` commands of clients. Empty: none.
+        package var rpcURL = ""
 
         package init() {}
     }
@@ -161,6 +163,13 @@ extension ClusterConfiguration.Gateway {
             mayBeEmpty: true,
             "Room that every connection is in from the start, where its namespace lets it, and to which a message of "
                 + "/ws without a room goes; empty: none."
+        ),
+        .text(
+            "rpc_url",
+            \.rpcURL,
+            limit: 4096,
+            mayBeEmpty: true,
+            "Address of a backend that answers the rpc commands of clients, as by Centrifugo's RPC proxy; empty: none."
         ),
         .list(
             "trusted_proxies",

@@ -39,6 +39,12 @@ extension ClusterConfiguration {
         package var joinLeave = false
         /// Whether all subscribers are told.
         package var forcesJoinLeave = false
+        /// How long a consumer has to acknowledge a message before it gets it again. Zero turns this off.
+        package var ackTimeout = Interval.zero
+        /// How often a consumer gets a message before it goes to `deadLetterRoom`.
+        package var maxAttempts = 5
+        /// Empty: a message comes again until it is acknowledged.
+        package var deadLetterRoom = ""
 
         /// The only role of clients without a token.
         package static let anonymousRole = "anonymous"
@@ -217,6 +223,27 @@ extension ClusterConfiguration.Namespace {
             "Subscribers that ask for it are told who joins and leaves a room. Not in Redis mode."
         ),
         .boolean("force_push_join_leave", \.forcesJoinLeave, "With join_leave: all subscribers are told."),
+        .duration(
+            "ack_timeout",
+            \.ackTimeout,
+            .milliseconds(100)...(.seconds(86400)),
+            zero: "never",
+            "A consumer gets a message again that it has not acknowledged in this time, which doubles with each "
+                + "attempt."
+        ),
+        .integer(
+            "max_attempts",
+            \.maxAttempts,
+            1...1000,
+            "Deliveries of a message before it goes to dead_letter_room."
+        ),
+        .text(
+            "dead_letter_room",
+            \.deadLetterRoom,
+            limit: 255,
+            mayBeEmpty: true,
+            "Stored room that gets a message after its last attempt; empty: it comes again until it is acknowledged."
+        ),
     ]
 }
 

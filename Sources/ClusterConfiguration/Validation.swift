@@ -186,6 +186,19 @@ extension ClusterConfiguration {
             if namespace.deliveryClass == .bestEffort, namespace.retention != log.retention {
                 problems.add("\(name).retention", "best_effort publications are not stored; leave retention out")
             }
+            if namespace.ackTimeout > .zero, namespace.deliveryClass == .bestEffort {
+                problems.add("\(name).ack_timeout", "best_effort publications are not acknowledged; leave it out")
+            }
+            let deadLetters = namespace.deadLetterRoom
+            if !deadLetters.isEmpty, namespace.ackTimeout == .zero {
+                problems.add("\(name).dead_letter_room", "needs ack_timeout")
+            } else if !deadLetters.isEmpty, self.namespace(for: deadLetters.utf8).deliveryClass == .bestEffort {
+                problems.add(
+                    "\(name).dead_letter_room",
+                    value: .string(deadLetters),
+                    "must not be of class best_effort"
+                )
+            }
             if namespace.forcesJoinLeave, !namespace.joinLeave {
                 problems.add("\(name).force_push_join_leave", "needs join_leave = true")
             }
@@ -203,8 +216,9 @@ extension ClusterConfiguration {
         if auth.stage == .upgrade, !auth.knowsUsers {
             problems.add("auth.stage", value: .string("upgrade"), "needs auth.token_secret or auth.token_keys")
         }
-        if !auth.connectURL.isEmpty, HTTPURL(auth.connectURL) == nil {
-            problems.add("auth.connect_url", value: .string(auth.connectURL), "must begin with https:// or http://")
+        for (name, url) in [("auth.connect_url", auth.connectURL), ("gateway.rpc_url", gateway.rpcURL)]
+        where !url.isEmpty && HTTPURL(url) == nil {
+            problems.add(name, value: .string(url), "must begin with https:// or http://")
         }
         if auth.tokenKeys.contains("://"), HTTPURL(auth.tokenKeys) == nil {
             problems.add("auth.token_keys", value: .string(auth.tokenKeys), "must begin with https:// or http://")

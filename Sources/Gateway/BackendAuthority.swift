@@ -72,31 +72,11 @@ package final class BackendAuthority: ClientAuthority {
     /// Returns the body of the request.
     private static func question(_ client: UnknownClient) -> [UInt8] {
         let command = client.command
-        let isJSON = command.data.withUnsafeBytes(PayloadForm.isJSON)
-        let isBinary = !isJSON && !command.data.isEmpty
-        var body = Array(#"{"client":"#.utf8)
-        JSONWriter.append(text: client.id[...], to: &body)
-        body += #","transport":"websocket","protocol":"\#(client.format == .json ? "json" : "protobuf")""#.utf8
-        body += #","encoding":"\#(isBinary ? "binary" : "json")""#.utf8
-        if isJSON {
-            body += #","data":"#.utf8
-            JSONWriter.append(value: command.data, to: &body)
-        }
-        let texts: [(String, ArraySlice<UInt8>)] = [
-            ("b64data", isBinary ? Base64.standard.encode(Array(command.data))[...] : []), ("name", command.name),
-            ("version", command.version),
-        ]
-        for (name, text) in texts where !text.isEmpty {
-            body += #","\#(name)":"#.utf8
-            JSONWriter.append(text: text, to: &body)
-        }
-        for (index, subscription) in command.subscriptions.enumerated() {
-            body += (index == 0 ? #","channels":["# : ",").utf8
-            JSONWriter.append(text: subscription.channel, to: &body)
-        }
-        if !command.subscriptions.isEmpty { body.append(UInt8(ascii: "]")) }
-        body.append(UInt8(ascii: "}"))
-        return body
+        var question = BackendQuestion(client: client.id, client.format, data: command.data)
+        question.add("name", command.name)
+        question.add("version", command.version)
+        question.add("channels", command.subscriptions.map(\.channel))
+        return question.body
     }
 
     private static func read(
@@ -104,24 +84,11 @@ package final class BackendAuthority: ClientAuthority {
         since asked: Timestamp
     ) -> Result<TokenClaims, ConnectRefusal> {
         do throws(ConnectRefusal) {
-            switch result {
-            case .success(let response) where response.status == 200:
-                var claims = try BackendAnswer.read(response.body)
-                claims.issued = asked
-                return .success(claims)
-            case .success(let response):
-                throw BackendAnswer.unusable("has answered \(response.status)", excerpt(of: response))
-            case .failure(let failure): throw BackendAnswer.unusable("does not answer", failure.description)
-            }
+            var claims = try BackendAnswer.read(try BackendAnswer.body(of: result, at: .connect))
+            claims.issued = asked
+            return .success(claims)
         } catch {
             return .failure(error)
         }
-    }
-
-    /// Returns what the response says beyond its status, as far as a line of the log can have it.
-    private static func excerpt(of response: HTTPClient.Response) -> String {
-        if let location = response.location { return "a redirect to \(location.prefix(200)), which is not followed" }
-        let text = String(decoding: response.body.prefix(200), as: UTF8.self)
-        return text.split { $0.isWhitespace || $0.isNewline }.joined(separator: " ")
     }
 }

@@ -11,6 +11,7 @@ struct ChannelGathering {
     private var names: [RoomName] = []
     private var globs: [Glob] = []
     private var counts: [UInt64] = []
+    private var page = SchedulePage(total: 0, messages: [])
     private var left: Int
 
     init(_ token: RequestToken, _ query: ChannelQuery, _ map: PartitionMap) {
@@ -21,6 +22,7 @@ struct ChannelGathering {
         case .names: parts = (0..<map.partitions).map { (PartitionID(UInt32($0)), query) }
         // Every owner knows all patterns, so one is enough.
         case .patterns: parts = [(PartitionID(0), query)]
+        case .scheduled(let room, _, _): parts = [(map.partition(of: room), query)]
         case .counts(let rooms):
             counts = Array(repeating: 0, count: rooms.count)
             var rows: [PartitionID: [RoomName]] = [:]
@@ -37,6 +39,7 @@ struct ChannelGathering {
         case .names: .names(names)
         case .counts: .counts(counts)
         case .patterns: .patterns(globs)
+        case .scheduled: .scheduled(page)
         }
     }
 
@@ -49,6 +52,7 @@ struct ChannelGathering {
             let rows = rooms.indices.filter { map.partition(of: rooms[$0]) == partition }
             for (row, count) in zip(rows, counts) { self.counts[row] = count }
         case (.counts, _): break
+        case (.scheduled(let page), _): self.page = page
         }
     }
 }

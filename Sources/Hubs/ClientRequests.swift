@@ -56,6 +56,8 @@ package enum RequestError: Error, Equatable, Sendable {
     case refused(PublishOutcome)
     /// The request asks for the history of a room that keeps none.
     case notStored
+    /// Orders need a cluster at feature level 3 that keeps its rooms itself. Nothing was done.
+    case noOrders
     /// A unit of commands on keys is longer than `KeyUnit.byteLimit`. Nothing was done.
     case tooLong
 

@@ -21,6 +21,9 @@ package final class Hub {
     /// Gaps that subscribers were told about.
     package private(set) var gapsAnnounced: UInt64 = 0
 
+    /// Whoever answers the requests knows `RoomOrder`s.
+    package var mayOrder = false
+
     private(set) var now: Instant
     var table = SessionTable()
     var fetches: [UInt64: FetchPurpose] = [:]
@@ -179,7 +182,7 @@ package final class Hub {
             idempotencyKey: idempotencyKey,
             body: stamped(body, policy)
         )
-        publish(token, command, isCounted: false)
+        send(command.encoded(), to: room, token)
     }
 
     /// Like `publish`, but answered by `.received` with the number of subscribers that the message was sent to.
@@ -189,16 +192,41 @@ package final class Hub {
             ask(.announceCounted(hub: settings.shard, token, partition, room, body: body), partition)
             return
         }
-        publish(token, PublishCommand(room: room, body: stamped(body, policy(for: room))), isCounted: true)
+        let command = PublishCommand(room: room, body: stamped(body, policy(for: room)))
+        send(command.encoded(), to: room, token, isCounted: true)
     }
 
-    private func publish(_ token: RequestToken, _ command: PublishCommand, isCounted: Bool) {
-        let partition = settings.map.partition(of: command.room)
+    // MARK: Orders
+
+    /// Answered by `.published`.
+    package func order(_ token: RequestToken, _ order: RoomOrder) {
+        if let refusal = orderRefusal(order.room) { return directives.append(.published(token, .failure(refusal))) }
+        var order = order
+        if case .schedule(let room, var message, let delay) = order {
+            message.body = Array(stamped(message.body[...], policy(for: room)))
+            order = .schedule(room, message, delay: delay)
+        }
+        send(order.encoded(), to: order.room, token)
+    }
+
+    /// Asks for a page of the room's scheduled messages. Answered by `.channels`.
+    package func scheduled(_ token: RequestToken, room: RoomName, after place: SchedulePlace, limit: Int) {
+        if let refusal = orderRefusal(room) { return directives.append(.channels(token, .failure(refusal))) }
+        channels(token, query: .scheduled(room.compacted(), after: place, limit: min(limit, SchedulePage.limitMax)))
+    }
+
+    private func orderRefusal(_ room: RoomName) -> RequestError? {
+        !stores(room) ? .notStored : mayOrder && detour == nil ? nil : .noOrders
+    }
+
+    /// Sends a command to the log of the room's partition.
+    private func send(_ command: [UInt8], to room: RoomName, _ token: RequestToken, isCounted: Bool = false) {
+        let partition = settings.map.partition(of: room)
         let request = RoomRequest.publish(
             hub: settings.shard,
             token,
             partition,
-            command: command.encoded()[...],
+            command: command[...],
             deadline: now + settings.requestTimeout,
             isCounted: isCounted
         )

@@ -46,6 +46,8 @@ extension NodeService {
 
         let isStandalone = configuration.mode == .standalone
         let report = NodeReport(node: node, shards: loops, redis: redis)
+        let sessions = ClusterSessions(node, shards.runtimes.map(\.gateway), relay)
+        try await sessions.open()
         return NodeBackplane(
             edges: shards.edges,
             events: events,
@@ -60,6 +62,7 @@ extension NodeService {
             control: NodeControl(members: members, records: node.records, inboxes: inboxes, report: report),
             backup: NodeBackup(node, relay),
             takeover: TakeoverRun(node, report),
+            sessions: sessions,
             gossip: gossip,
             relay: relay
         )

@@ -214,6 +214,13 @@ extension GatewayNamespace {
             announces: namespace.joinLeave,
             announcesToAll: namespace.forcesJoinLeave
         )
+        if namespace.ackTimeout > .zero {
+            redelivery = RedeliveryRules(
+                timeout: namespace.ackTimeout,
+                attempts: namespace.maxAttempts,
+                deadLetterRoom: Array(namespace.deadLetterRoom.utf8)
+            )
+        }
         isAudited = namespace.deliveryClass == .retained
         heartbeat = Heartbeat(pingInterval: profile.pingInterval, pingTimeout: profile.pingTimeout)
     }

@@ -43,6 +43,10 @@ struct NodeAdmin: Sendable {
         if let control = backplane.control { routes.control = { await control.run($0, $1) } }
         if let backup = backplane.backup { routes.backup = { await backup.answer($0, $1) } }
         if let takeover = backplane.takeover { routes.takeover = { await takeover.answer(begins: $0) } }
+        if let sessions = backplane.sessions {
+            routes.clients = { await sessions.answerOperator(disconnects: $0, $1) }
+            routes.sessions = { await sessions.answerPeer($0, $1) }
+        }
         if let gossip { routes.gossipKeys = { await gossip.keys($0) } }
         if let relay = backplane.relay { routes.pass = { await relay.pass($1, to: $0) } }
         return routes

@@ -16,6 +16,7 @@ struct NodeBackplane: Sendable {
     var control: NodeControl?
     var backup: NodeBackup?
     var takeover: TakeoverRun?
+    var sessions: ClusterSessions?
 
     // Nil unless the node has peers.
     var gossip: NodeGossip?

@@ -2,6 +2,7 @@ import ClusterConfiguration
 import EventLoops
 import Gateway
 import NIOCore
+import Sessions
 import WebSocket
 
 /// The listeners for WebSocket, HTTP and Redis clients, and the drain that moves the clients away.
@@ -40,6 +41,13 @@ struct NodeDoors: Sendable {
             for shard in shards {
                 try await shard.loop.loop.submit {
                     shard.use(try BackendAuthority(url, fields, on: shard.loop))
+                }.get()
+            }
+        }
+        if let url = HTTPURL(setup.configuration.gateway.rpcURL) {
+            for shard in shards {
+                try await shard.loop.loop.submit {
+                    shard.edge.procedures = try BackendProcedures(url, apiKey: auth.apiKey.text, on: shard.loop)
                 }.get()
             }
         }

@@ -147,6 +147,8 @@ package enum NodeMetrics {
             .counter("messages_sent_total", "Messages queued to client connections.", sum: \.messagesSent),
             .counter("messages_received_total", "Messages received from clients.", sum: \.messagesReceived),
             .counter("broadcasts_total", "Room messages fanned out to this node's sessions.", sum: \.broadcasts),
+            .counter("redeliveries_total", "Messages that consumers were given again.", sum: \.redeliveries),
+            .counter("dead_letters_total", "Messages that went to a dead-letter room.", sum: \.deadLetters),
             .counter("send_errors_total", "Writes to client connections that failed.", sum: \.sendErrors),
             .counter("client_bytes_in_total", "Bytes read from clients.", sum: \.bytesIn),
             .counter("client_bytes_out_total", "Bytes written to clients.", sum: \.bytesOut),
@@ -218,6 +220,11 @@ package enum NodeMetrics {
                 "Best-effort publishes ordered here.",
                 sum: \.counters.bestEffortPublishes
             ),
+            .counter(
+                "publishes_scheduled_total",
+                "Scheduled messages published here at their time.",
+                sum: \.counters.scheduledPublishes
+            ),
             .counter("fanout_total", "Room messages sent to interested nodes as owner.", sum: \.counters.fannedOut),
             .counter("ownerships_won_total", "Partitions taken over.", sum: \.counters.ownershipsWon),
             .counter(
@@ -247,6 +254,9 @@ package enum NodeMetrics {
             .gauge("rooms_bytes", "About what their retained messages take.") { $0.partitions.sum(\.roomBytes) },
             .gauge("presence_members", "Members of the rooms with presence that are owned here.") {
                 $0.presenceMembers
+            },
+            .gauge("scheduled_messages", "Messages that wait for their time in the partitions that are owned here.") {
+                $0.scheduledMessages
             },
             // There are no skews until the cluster has agreed on a time.
             Metric("clock_skew_seconds", .gauge, "How far the node's clock is ahead of the cluster's time.") {

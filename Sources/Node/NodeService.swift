@@ -15,11 +15,13 @@ package enum NodeService {
     /// - Parameter join: Gossip addresses ("host:port") of a cluster to join. If empty, the node forms a new cluster
     ///   with the other nodes of `configuration`, unless it already belongs to one.
     /// - Parameter live: Applies changes of the configuration while the node runs.
+    /// - Parameter showsBackup: See `NodeSetup.showsBackup`.
     package static func run(
         configuration: ClusterConfiguration,
         node name: String,
         join: [String] = [],
         live: LiveSettings,
+        showsBackup: Bool = false,
         logger: Logger
     ) async throws {
         guard let own = configuration.node(id: name) else {
@@ -39,7 +41,8 @@ package enum NodeService {
             audit: try AuditLog(configuration.admin, node: own.id, logger),
             roomAudit: configuration.auditsRooms
                 ? try AuditLog(configuration.admin, suffix: ".rooms", node: own.id, logger) : nil,
-            logger: logger
+            logger: logger,
+            showsBackup: showsBackup
         )
         var parts = RunningParts()
         do {

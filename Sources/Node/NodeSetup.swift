@@ -30,6 +30,8 @@ struct NodeSetup: Sendable {
     /// Who uses retained rooms. Nil: nobody wants to know.
     let roomAudit: AuditLog?
     let logger: Logger
+    /// The node only shows what a backup contains, so its scheduled messages stay where they are.
+    var showsBackup = false
     let started = MonotonicClock.now()
     /// The maximum number of files and sockets that the process may have open.
     let descriptorLimit = DescriptorLimit.raise().soft

@@ -66,6 +66,11 @@ extension ByteWriter {
             writeVarint(UInt64(rooms.count))
             for room in rooms { writeBytes(room.bytes) }
         case .patterns: write(UInt8(3))
+        case .scheduled(let room, let place, let limit):
+            write(UInt8(4))
+            writeBytes(room.bytes)
+            write(place)
+            writeVarint(UInt64(limit))
         }
     }
 
@@ -83,7 +88,19 @@ extension ByteWriter {
             write(UInt8(2))
             writeVarint(UInt64(globs.count))
             for glob in globs { writeBytes(glob.pattern) }
+        case .scheduled(let page):
+            write(UInt8(3))
+            writeVarint(page.total)
+            writeVarint(UInt64(page.messages.count))
+            for message in page.messages { message.encode(into: &self) }
+            write(UInt8(page.next == nil ? 0 : 1))
+            if let next = page.next { write(next) }
         }
+    }
+
+    private mutating func write(_ place: SchedulePlace) {
+        writeVarint(place.due)
+        writeVarint(place.serial)
     }
 }
 
@@ -112,6 +129,9 @@ extension PeerDecoder {
         case 1: return .names(try glob())
         case 2: return .counts(try roomNames())
         case 3: return .patterns
+        case 4:
+            let (room, place) = (try roomName(), try schedulePlace())
+            return .scheduled(room, after: place, limit: try reader.readCount(limit: SchedulePage.limitMax, "limit"))
         case let other: throw .unknown(field: "channel query", value: UInt64(other))
         }
     }
@@ -127,8 +147,19 @@ extension PeerDecoder {
             var globs: [Glob] = []
             for _ in 0..<(try elements(atLeast: 1, "patterns")) { globs.append(try glob()) }
             return .patterns(globs)
+        case 3:
+            var page = SchedulePage(total: try reader.readVarint(), messages: [])
+            for _ in 0..<(try elements(atLeast: 4, "scheduled messages")) {
+                page.messages.append(try ScheduledMessage(from: &reader))
+            }
+            if try flag("next page") { page.next = try schedulePlace() }
+            return .scheduled(page)
         case let other: throw .unknown(field: "channel reply", value: UInt64(other))
         }
+    }
+
+    private mutating func schedulePlace() throws(DecodeError) -> SchedulePlace {
+        SchedulePlace(due: try reader.readVarint(), serial: try reader.readVarint())
     }
 
     private mutating func glob() throws(DecodeError) -> Glob {

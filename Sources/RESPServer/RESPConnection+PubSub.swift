@@ -569,7 +569,7 @@ extension RESPConnection {
             reply.array(names.count)
             for name in names { reply.bulk(settings.channelNames.channel(of: name)) }
         case .patterns(let globs): reply.integer(globs.count)
-        case .counts: break
+        case .counts, .scheduled: break
         }
     }
 

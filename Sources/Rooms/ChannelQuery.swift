@@ -1,6 +1,6 @@
 import Primitives
 
-/// A query about the whole cluster, for the Redis command `PUBSUB`.
+/// A question that the owners of rooms answer from memory: for the Redis command `PUBSUB`, and for the server API.
 package enum ChannelQuery: Equatable, Sendable {
     /// Channels with at least one subscriber. With a pattern, only those whose names match.
     case names(Glob?)
@@ -8,10 +8,13 @@ package enum ChannelQuery: Equatable, Sendable {
     case counts([RoomName])
     /// All distinct patterns that clients are subscribed to.
     case patterns
+    /// A page of the room's scheduled messages. Since feature level 3.
+    case scheduled(RoomName, after: SchedulePlace, limit: Int)
 }
 
 package enum ChannelReply: Equatable, Sendable {
     case names([RoomName])
     case counts([UInt64])
     case patterns([Glob])
+    case scheduled(SchedulePage)
 }

@@ -112,6 +112,8 @@ package struct CommandBatchWriter {
         case adopt = 6
         case end = 7
         case move = 8
+        // Since feature level 3.
+        case release = 9
     }
 
     package init(timestamp: Timestamp) {
@@ -199,6 +201,13 @@ package struct CommandBatchWriter {
         writer.writeVarint(clock)
         writer.writeVarint(UInt64(rooms.count))
         for room in rooms { room.encode(into: &writer) }
+    }
+
+    /// Publishes a scheduled message, unless it has left the schedule by the time this is applied.
+    package mutating func release(_ release: Release) {
+        count += 1
+        writer.write(Tag.release.rawValue)
+        release.encode(into: &writer)
     }
 
     /// Applies retention by time and removes expired state, as of this entry's timestamp.

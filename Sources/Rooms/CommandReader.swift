@@ -53,11 +53,15 @@ struct CommandReader {
                     }
                     continue
                 }
+                if RoomOrder.isEncoded(in: bytes) { continue }
                 defer { publishes += 1 }
                 return .publish(
                     ordinal: publishes,
                     try PublishCommand(decoding: bytes, of: data[start..<(start + count)])
                 )
+            case .release:
+                defer { publishes += 1 }
+                return .publish(ordinal: publishes, try Release(from: &reader, of: data).command)
             case .cursors:
                 for _ in 0..<(try reader.readCount(limit: 1 << 20, "cursor updates")) {
                     _ = try reader.readBytes(limit: 1024, "room")

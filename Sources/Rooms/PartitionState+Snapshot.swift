@@ -9,6 +9,8 @@ extension PartitionState {
     /// - 2 stores for each cursor whether it belongs to a former epoch.
     /// - 3 adds eras and free room slots, and stores for each mark whether its messages were moved.
     /// - 4 stores for each cursor whether it has no user yet.
+    ///
+    /// The schedule follows at the end once it has been used, which takes feature level 3.
     package func encodeSnapshot() -> [UInt8] {
         var writer = ByteWriter(capacity: 64 + rooms.count * 96)
         writer.write(format)
@@ -63,6 +65,7 @@ extension PartitionState {
             writer.writeVarint(row.index)
             writer.writeVarint(UInt64(row.ordinal))
         }
+        if !schedule.isUnused { schedule.encode(into: &writer) }
         return writer.bytes
     }
 
@@ -173,6 +176,7 @@ extension PartitionState {
                 Rejected(index: try reader.readVarint(), ordinal: UInt32(clamping: try reader.readVarint()))
             )
         }
+        if !reader.isAtEnd { schedule = try Schedule(from: &reader) }
         try reader.expectEnd()
     }
 }

@@ -2,9 +2,9 @@ import DequeModule
 import Primitives
 
 /// The replicated state machine of one partition of rooms. It contains their offsets and retention limits, their
-/// producers and cursors, and the streams of relays. Offsets, duplicates, retention and expiry are decided when an
-/// entry is applied, from the log alone. Replicas that have applied the same entries are therefore equal to the byte
-/// (see `encodeSnapshot` and `digest`).
+/// producers and cursors, scheduled messages, and the streams of relays. Offsets, duplicates, retention and expiry are
+/// decided when an entry is applied, from the log alone. Replicas that have applied the same entries are therefore
+/// equal to the byte (see `encodeSnapshot` and `digest`).
 ///
 /// The messages themselves stay in the log. A bounded number of the newest ones is also in memory, for live delivery
 /// and for clients that resume.
@@ -52,6 +52,7 @@ package struct PartitionState: Sendable {
     var roomIndex: [RoomName: Int] = [:]
     var eras = RoomEras()
     var relays = RelayStreams<PublishOutcome>()
+    var schedule = Schedule()
     /// Publishes in the retained log that were rejected, by log index and position among the entry's publishes.
     var rejected: Deque<Rejected> = []
 
@@ -110,6 +111,8 @@ package struct PartitionState: Sendable {
             outcome: PublishOutcome,
             publication: Publication?
         )
+        /// A scheduled message was published.
+        case released(RoomName, epoch: UInt64, Publication)
         /// The number of cursors that have moved.
         case cursorsMoved(Int)
         /// The number of rooms that an `end` command has removed.
@@ -176,8 +179,15 @@ package struct PartitionState: Sendable {
                     if !part.publications.isEmpty { movedRuns += 1 }
                     continue
                 }
+                if RoomOrder.isEncoded(in: bytes) {
+                    applyOrder(try RoomOrder(decoding: bytes), relay, sequence, seen, &effects)
+                    continue
+                }
                 let command = try PublishCommand(decoding: bytes, of: data[start..<(start + count)])
                 applyPublish(index, ordinal, relay, sequence, seen, command, &effects)
+                ordinal += 1
+            case .release:
+                applyRelease(try Release(from: &reader, of: data), index, ordinal, &effects)
                 ordinal += 1
             case .cursors:
                 try applyCursors(&reader, &effects)
@@ -304,7 +314,7 @@ package struct PartitionState: Sendable {
         return slot
     }
 
-    private mutating func append(
+    mutating func append(
         _ command: PublishCommand,
         to slot: Int,
         index: LogIndex,

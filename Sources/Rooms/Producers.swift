@@ -1,7 +1,7 @@
 import DequeModule
 import Primitives
 
-/// The result of a publish. It is decided when the entry is applied, so that all replicas agree.
+/// The result of a publish or a `RoomOrder`. It is decided when the entry is applied, so that all replicas agree.
 package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     /// Appended at this position.
     case appended(Position)
@@ -17,6 +17,12 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     case unknownProducer
     /// A limit is reached: rooms per partition or producers per room.
     case limitReached
+    /// The message will be published at this time.
+    case scheduled(Timestamp)
+    /// The partition's scheduled messages would take more than `Schedule.bytesMax`.
+    case scheduleFull
+    /// This many messages were removed.
+    case removed(UInt64)
 
     package func encode(into writer: inout ByteWriter) {
         func position(_ tag: UInt8, _ position: Position) {
@@ -36,6 +42,13 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
             writer.writeVarint(current)
         case .unknownProducer: writer.write(UInt8(5))
         case .limitReached: writer.write(UInt8(6))
+        case .scheduled(let due):
+            writer.write(UInt8(7))
+            writer.writeVarint(due)
+        case .scheduleFull: writer.write(UInt8(8))
+        case .removed(let count):
+            writer.write(UInt8(9))
+            writer.writeVarint(count)
         }
     }
 
@@ -49,6 +62,9 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case 4: self = .fenced(currentEpoch: try reader.readVarint())
         case 5: self = .unknownProducer
         case 6: self = .limitReached
+        case 7: self = .scheduled(try reader.readVarint())
+        case 8: self = .scheduleFull
+        case 9: self = .removed(try reader.readVarint())
         default: throw .unknown(field: "publish outcome", value: UInt64(tag))
         }
     }

@@ -7,6 +7,10 @@ struct SlotQueue: Sendable {
     private struct Row {
         var key: UInt64
         var slot: Int32
+        /// Decides between equal keys.
+        var rank: UInt32
+
+        func precedes(_ other: Row) -> Bool { key != other.key ? key < other.key : rank < other.rank }
     }
 
     private var heap: [Row] = []
@@ -23,11 +27,12 @@ struct SlotQueue: Sendable {
         return heap[Int(places[slot])].key
     }
 
-    mutating func set(_ slot: Int, to key: UInt64) {
+    /// - Parameter rank: counts when the slot enters the queue.
+    mutating func set(_ slot: Int, to key: UInt64, rank: UInt32 = 0) {
         while places.count <= slot { places.append(-1) }
         if places[slot] < 0 {
             places[slot] = Int32(heap.count)
-            heap.append(Row(key: key, slot: Int32(slot)))
+            heap.append(Row(key: key, slot: Int32(slot), rank: rank))
             rise(heap.count - 1)
         } else {
             let place = Int(places[slot])
@@ -66,7 +71,7 @@ struct SlotQueue: Sendable {
         var place = start
         while place > 0 {
             let parent = (place - 1) / 2
-            guard heap[place].key < heap[parent].key else { return }
+            guard heap[place].precedes(heap[parent]) else { return }
             exchange(place, parent)
             place = parent
         }
@@ -77,8 +82,8 @@ struct SlotQueue: Sendable {
         while true {
             var least = place
             let child = 2 * place + 1
-            if child < heap.count, heap[child].key < heap[least].key { least = child }
-            if child + 1 < heap.count, heap[child + 1].key < heap[least].key { least = child + 1 }
+            if child < heap.count, heap[child].precedes(heap[least]) { least = child }
+            if child + 1 < heap.count, heap[child + 1].precedes(heap[least]) { least = child + 1 }
             guard least != place else { return }
             exchange(place, least)
             place = least

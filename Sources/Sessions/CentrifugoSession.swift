@@ -58,6 +58,8 @@ final class CentrifugoSession: ClientSession {
     var outdated: TokenRefusal?
     /// What a backend has given the client with the WebSocket already.
     var greeting: [UInt8] = []
+    /// For subscriptions with acknowledgements, in namespaces with a time limit for these.
+    var redeliveries: [HubRoomID: Redelivery] = [:]
     private var connects = 0
     private static let connectsMax = 3
     /// The rest of a frame whose commands wait until replies have been sent.
@@ -72,8 +74,11 @@ final class CentrifugoSession: ClientSession {
 
     override func ended() {
         pausedFrame = nil
+        redeliveries = [:]
         state = .connected
     }
+
+    override var connectionID: [UInt8] { clientID }
 
     override var idleCode: UInt16 { 3000 }
 
@@ -146,9 +151,10 @@ final class CentrifugoSession: ClientSession {
         case .publish(let request): publish(id, request)
         case .history(let request): history(id, request)
         case .acknowledge(let channel, let position): acknowledge(id, RoomName(channel), position)
+        case .refuse(let channel, let position, let reason): refuse(id, RoomName(channel), position, because: reason)
         case .presence(let channel, let page): presence(id, RoomName(channel), page)
         case .presenceStats(let channel): presence(id, RoomName(channel), nil)
-        case .rpc: reply(id, .notAvailable)
+        case .rpc(let method, let data): call(id, method, data)
         case .refresh where edge.configuration.tokens == nil, .subRefresh where edge.configuration.tokens == nil:
             reply(id, .notAvailable)
         case .refresh(let token): refresh(id, token)
@@ -171,7 +177,7 @@ final class CentrifugoSession: ClientSession {
         switch state {
         case .new(let deadline), .refused(let deadline), .asking(let deadline): deadline
         case .connecting(let connecting): connecting.deadline
-        case .connected: memberships.reduce(.distantFuture) { min($0, $1.tokenDeadline) }
+        case .connected: memberships.reduce(nextRedelivery) { min($0, $1.tokenDeadline) }
         }
     }
 
@@ -184,6 +190,7 @@ final class CentrifugoSession: ClientSession {
             for membership in memberships where membership.tokenDeadline <= edge.now {
                 expel(from: membership.name, .expired)
             }
+            redeliver()
         }
     }
 
@@ -316,10 +323,11 @@ final class CentrifugoSession: ClientSession {
         for room in connecting.rooms { appear(in: room.name) }
         if pausedFrame != nil { edge.resume(self) }
         beginHeartbeat()
+        edge.arm(connection, at: nextRedelivery)
     }
 
     /// Returns an application's data as the client's format needs it.
-    private func encoded(_ data: [UInt8]) -> ArraySlice<UInt8> {
+    func encoded(_ data: [UInt8]) -> ArraySlice<UInt8> {
         data.isEmpty || format == .protobuf ? data[...] : PayloadForm.asJSON(data[...])
     }
 
@@ -453,6 +461,7 @@ final class CentrifugoSession: ClientSession {
     }
 
     override func joined(_ number: UInt64, _ name: RoomName, _ result: Result<Hubs.SubscribeResult, RequestError>) {
+        if number == CentrifugoSession.givenNumber { return joinedForBackend(name, result) }
         if number & CentrifugoSession.connectMark != 0 {
             return connectRoomAnswered(Int(number ^ CentrifugoSession.connectMark), name, result)
         }
@@ -525,10 +534,19 @@ final class CentrifugoSession: ClientSession {
         }
     }
 
+    override func entered(_ membership: Membership, _ success: Hubs.SubscribeResult) {
+        beginRedelivery(membership, success)
+    }
+
+    override func left(_ room: HubRoomID) { if !redeliveries.isEmpty { redeliveries[room] = nil } }
+
+    override func wasHanded(_ offset: UInt64, in room: HubRoomID) {
+        if !redeliveries.isEmpty { change(redeliveryIn: room) { $0.hand(upTo: offset, at: edge.now) } }
+    }
+
     override func gaveUp(_ number: UInt64) {
-        guard number & CentrifugoSession.connectMark == 0 else { return }
-        // This error is temporary, because the client may have subscribed again by now.
-        reply(UInt32(number), .unsubscribedTooSoon)
+        // Only the client's own commands are answered. The error is temporary, as it may have subscribed again by now.
+        if let id = UInt32(exactly: number) { reply(id, .unsubscribedTooSoon) }
     }
 
     override func lost(_ membership: Membership) {
@@ -537,7 +555,9 @@ final class CentrifugoSession: ClientSession {
             if case .connected = state, membership.room >= 0, edge.rooms[membership.room]?.isStored == false {
                 var options = SubscribeOptions()
                 options.patience = .endless
-                return join(membership.name, nil, options, for: CentrifugoSession.connectMark, isServerSide: true)
+                var renewed = membership
+                (renewed.pending, renewed.room, renewed.isPromised) = (CentrifugoSession.connectMark, -1, false)
+                return join(renewed, options)
             }
             // The client has to reconnect with its positions.
             return close(.insufficientState)
@@ -545,9 +565,34 @@ final class CentrifugoSession: ClientSession {
         send { PushEncoder.appendUnsubscribe(channel: membership.name.bytes, .insufficientState, as: format, to: &$0) }
     }
 
+    // MARK: Calls of backends
+
+    /// Returns whether pushes may be sent. A connect reply that waits for owners is sent first.
+    private func completeConnect() -> Bool {
+        finishConnect()
+        if case .connected = state { return !hasEnded } else { return false }
+    }
+
+    override func receive(_ subscription: ServerSubscription) -> Bool {
+        guard completeConnect() else { return false }
+        let given = membership(by: subscription, for: CentrifugoSession.givenNumber)
+        guard !memberships.contains(where: { $0.name == given.name }) else { return true }
+        if !given.details.info.isEmpty { hasRoomInfo = true }
+        var options = SubscribeOptions(subscription.request)
+        options.patience = .endless
+        join(given, options)
+        return true
+    }
+
+    override func dismiss(from room: RoomName) -> Bool {
+        guard memberships.contains(where: { $0.name == room }), completeConnect() else { return false }
+        expel(from: room, .server)
+        return true
+    }
+
     // MARK: Losses
 
-    private func send(_ gap: Gap, _ channel: ArraySlice<UInt8>, epoch: UInt64) {
+    func send(_ gap: Gap, _ channel: ArraySlice<UInt8>, epoch: UInt64) {
         send { append(gap, channel, epoch: epoch, to: &$0) }
     }
 
@@ -571,38 +616,23 @@ final class CentrifugoSession: ClientSession {
         PushEncoder.appendDropped(channel: room, count: count, reason: "slow", as: format, to: &out)
     }
 
-    // MARK: Publish, history, acknowledgements
-
-    private func publish(_ id: UInt32, _ request: PublishRequest) {
-        guard request.unsupported.isEmpty else {
-            return reply(id, PublishRequest.refusal(of: request.unsupported.map(\.description)))
-        }
-        let room = RoomName(request.channel)
-        if let refusal = publishRefusal(of: room, bytes: request.data.count) { return reply(id, refusal) }
-        edge.broker.publish(
-            RequestToken(session: self.id, command: UInt64(id)),
-            room: room,
-            body: request.encodedBody(from: sender(in: room)),
-            producer: request.producerStamp,
-            idempotencyKey: request.idempotencyKey
-        )
-        asked()
-    }
-
-    private func sender(in room: RoomName) -> MessageBody.Sender? {
-        guard edge.namesSenders, identity.isAuthenticated, !identity.user.isEmpty else { return nil }
-        var sender = MessageBody.Sender(user: identity.user[...], client: clientID[...], info: identity.info[...])
-        if hasRoomInfo, edge.describesSenders, let membership = memberships.first(where: { $0.name == room }) {
-            sender.roomInfo = membership.details.info[...]
-        }
-        return sender
-    }
+    // MARK: Answers of the broker
 
     override func published(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {
-        let id = UInt32(number)
+        if number & CentrifugoSession.redeliveryMark != 0 { return deadLetterWasPublished(number, result) }
+        let id = UInt32(truncatingIfNeeded: number)
         switch result {
         case .success(let outcome):
             guard let accepted = outcome.accepted else { return reply(id, outcome.clientError) }
+            if number & CentrifugoSession.callMark != 0 {
+                let (position, isDuplicate) = accepted
+                let result = ServerResult.publish(
+                    epoch: position?.epoch,
+                    offset: position?.offset ?? 0,
+                    isDuplicate: isDuplicate
+                )
+                return send { ReplyEncoder.appendRPC(id: id, result, as: format, to: &$0) }
+            }
             send {
                 ReplyEncoder.appendPublish(
                     id: id,
@@ -617,21 +647,8 @@ final class CentrifugoSession: ClientSession {
         }
     }
 
-    /// A token for a subscription is also good for the room's history and for acknowledgements.
-    private func readRefusal(of room: RoomName) -> ClientError? {
-        if memberships.contains(where: { $0.hasToken && $0.name == room }) { return nil }
-        return edge.readRefusal(of: room, by: identity)
-    }
-
-    private func history(_ id: UInt32, _ request: HistoryRequest) {
-        let token = RequestToken(session: self.id, command: UInt64(id))
-        if let refusal = readRefusal(of: RoomName(request.channel)) ?? edge.read(request, by: identity, token) {
-            return reply(id, refusal)
-        }
-        asked()
-    }
-
     override func historyAnswered(_ number: UInt64, _ result: Result<Hubs.HistoryResult, RequestError>) {
+        if number & CentrifugoSession.redeliveryMark != 0 { return overdueMessageWasRead(number, result) }
         let id = UInt32(number)
         switch result {
         case .success(let page):
@@ -658,19 +675,4 @@ final class CentrifugoSession: ClientSession {
         }
     }
 
-    private func acknowledge(_ id: UInt32, _ room: RoomName, _ position: StreamPosition) {
-        if let refusal = readRefusal(of: room) { return reply(id, refusal) }
-        guard case .epoch(let epoch) = position.epoch else { return reply(id, RequestError.badPosition.clientError) }
-        do throws(RequestError) {
-            try edge.broker.acknowledge(
-                self.id,
-                room: room,
-                position: Position(epoch: epoch, offset: position.offset)
-            )
-            edge.calledBroker()
-            send { ReplyEncoder.appendAcknowledge(id: id, offset: position.offset, as: format, to: &$0) }
-        } catch {
-            reply(id, error.clientError)
-        }
-    }
 }

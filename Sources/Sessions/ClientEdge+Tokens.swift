@@ -94,8 +94,10 @@ extension ClientEdge {
     }
 
     /// Returns the time at which whatever depends on the token is over, unless there is a new one.
-    func deadline(of claims: TokenClaims) -> Instant {
-        guard let end = claims.end else { return .distantFuture }
+    func deadline(of claims: TokenClaims) -> Instant { deadline(ofTokenUntil: claims.end) }
+
+    func deadline(ofTokenUntil end: Timestamp?) -> Instant {
+        guard let end else { return .distantFuture }
         let tenYears: Timestamp = 10 * 365 * 86_400_000
         return now + .milliseconds(min(end > wall ? end - wall : 0, tenYears)) + ClientEdge.grace
     }

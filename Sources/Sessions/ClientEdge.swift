@@ -30,6 +30,10 @@ package final class ClientEdge {
     package var redirectTargets = RedirectTargets()
     /// Asked about clients without a token. Nil: nobody is.
     package var authority: (any ClientAuthority)?
+    /// Answers the `rpc` commands of clients. Nil: nobody does.
+    package var procedures: (any RemoteProcedures)?
+    /// Nil in Redis mode, whose nodes do not know each other.
+    package var finder: (any SessionFinder)?
     private(set) var revocations = Revocations()
     /// All nodes can read publications that say who has sent them.
     package var namesSenders = false
@@ -78,6 +82,7 @@ package final class ClientEdge {
     private var resumable: [ClientSession] = []
     private var closing: [(session: ClientSession, disconnect: Disconnect)] = []
     private var chance: Xoshiro256
+    private var lastRequest: UInt32 = 0
     private lazy var clientSeed = (high: loop.randomNumber(), low: loop.randomNumber())
 
     package init(configuration: GatewayConfiguration, loop: any EdgeLoop, broker: any EdgeBroker) {
@@ -205,13 +210,23 @@ package final class ClientEdge {
         finishInput()
     }
 
+    /// Returns a number of 32 bits for a request that a session makes by itself.
+    func nextRequestNumber() -> UInt64 {
+        lastRequest &+= 1
+        return UInt64(lastRequest)
+    }
+
     /// Returns the session if it is still open.
     func session(_ id: SessionID) -> ClientSession? {
         guard Int(id.slot) < sessions.count, let found = sessions[Int(id.slot)], found.id == id else { return nil }
         return found
     }
 
-    private func publisher(_ id: SessionID) -> HTTPExchange? {
+    func sessions(where isChosen: (ClientSession) -> Bool) -> [ClientSession] {
+        sessions.compactMap { $0.flatMap { isChosen($0) ? $0 : nil } }
+    }
+
+    func publisher(_ id: SessionID) -> HTTPExchange? {
         publishers[id.slot].flatMap { $0.session == id ? $0 : nil }
     }
 
@@ -367,8 +382,9 @@ package final class ClientEdge {
             } else {
                 publisher(token.session)?.take(.presence(result), to: token.command)
             }
+        case .channels(let token, let result): publisher(token.session)?.take(.channels(result), to: token.command)
         // For the shim.
-        case .keys, .served, .keysChanged, .received, .patternSubscribed, .patternMessage, .channels: break
+        case .keys, .served, .keysChanged, .received, .patternSubscribed, .patternMessage: break
         }
     }
 
@@ -427,6 +443,7 @@ package final class ClientEdge {
     /// Delivers one message to one session.
     func deliver(_ publication: Publication, room: HubRoomID, to session: ClientSession) {
         let record = record(of: room)
+        session.wasHanded(publication.offset, in: room)
         if publication.isStale(at: wall) { return metrics.drop(record.deliveryClass, .stale) }
         if session.isPaused(room) { return }
         if lastDelivered?.isSame(publication, room: room, epoch: record.epoch) != true {

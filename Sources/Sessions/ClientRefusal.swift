@@ -9,7 +9,7 @@ package enum ClientRefusal: Int, CaseIterable, Sendable {
     case origin
     /// Its token or key is not valid, or it has none and needs one.
     case credentials
-    /// The backend behind `auth.connect_url` has refused it, or has not answered.
+    /// The backend behind `auth.connect_url` or `gateway.rpc_url` has refused it, or has not answered.
     case backend
     /// The node, the client's user, its role or its address has too many connections.
     case limit

@@ -8,38 +8,6 @@ import WebSocket
 /// The WebSocket session of a client: its rooms, its outbound queue, the losses of slow clients, and its end.
 /// `CentrifugoSession` and `PlainSession` add their protocols.
 class ClientSession {
-    /// A room that the session is in, or has asked to join.
-    struct Membership {
-        let name: RoomName
-        /// The number of the subscribe request, until the broker has answered it.
-        var pending: UInt64?
-        /// -1 until the broker has answered.
-        var room: HubRoomID = -1
-        /// The index of the room's namespace.
-        let namespace: Int32
-        /// The server chose the room: it is in the connect reply, or `/ws` clients are in it from the start.
-        let isServerSide: Bool
-        var ackWindow: UInt32?
-        var cursor: [UInt8] = []
-        /// What the client's token says of it in this room. The flags that follow fit into its padding, which counts
-        /// with several memberships for each idle connection.
-        var details: RoomDetails
-        /// The client has named a position to continue from.
-        var recovers = false
-        /// The client wants no subscription that cannot continue from that position.
-        var rejectsUnrecovered = false
-        /// The client was told that it continues from its position, before the room's owner had confirmed this.
-        var isPromised = false
-        /// The client has shown a token for this room, which may have been the only reason to let it in.
-        var hasToken = false
-        /// The client has asked to be told who joins and leaves.
-        var wantsJoinLeave = false
-        /// When the client needs a new token for this room, in milliseconds since 1970. Nil: never.
-        var tokenEnd: Timestamp?
-        /// When the subscription ends, unless the client has brought that token.
-        var tokenDeadline = Instant.distantFuture
-    }
-
     /// Refers back to the session until the connection ends.
     final let connection: ClientConnection
     final let edge: ClientEdge
@@ -118,6 +86,13 @@ class ClientSession {
         edge.arm(connection, at: tokenDeadline)
     }
 
+    /// A backend says when the client's token ends. Nil: never.
+    final func moveTokenEnd(to end: Timestamp?) {
+        if let end, end <= edge.wall { return close(.expired) }
+        tokenDeadline = edge.deadline(ofTokenUntil: end)
+        edge.arm(connection, at: tokenDeadline)
+    }
+
     /// The client has the data that belongs to it in this room, and gets it once.
     final func dataWasSent(of room: RoomName) {
         guard identity.details[room] != nil || !memberships.isEmpty else { return }
@@ -128,6 +103,12 @@ class ClientSession {
 
     // MARK: Overridden by the protocols
 
+    /// The id by which other clients and backends know the connection.
+    var connectionID: [UInt8] { edge.clientID(of: id) }
+    /// A backend puts the client into a room. Returns false if the client cannot be in rooms yet.
+    func receive(_ subscription: ServerSubscription) -> Bool { false }
+    /// A backend takes the client out of a room. Returns false if it was not there.
+    func dismiss(from room: RoomName) -> Bool { false }
     /// Handles a complete message of the client.
     func receive(_ payload: [UInt8], _ kind: FrameEvent.Kind) {}
     /// The broker has answered the publish with this number.
@@ -135,6 +116,10 @@ class ClientSession {
     func historyAnswered(_ number: UInt64, _ result: Result<HistoryResult, RequestError>) {}
     /// The broker has answered the subscribe to a room, and the session still wants it.
     func joined(_ number: UInt64, _ name: RoomName, _ result: Result<Hubs.SubscribeResult, RequestError>) {}
+    func entered(_ membership: Membership, _ success: Hubs.SubscribeResult) {}
+    func left(_ room: HubRoomID) {}
+    /// A message is on its way to this session alone, as are all those of a subscription with acknowledgements.
+    func wasHanded(_ offset: UInt64, in room: HubRoomID) {}
     /// The session left a room before the broker had answered its subscribe.
     func gaveUp(_ number: UInt64) {}
     /// The room's history has started anew, and the session is no longer in the room.
@@ -288,6 +273,7 @@ class ClientSession {
         edge.note(success.room, name, epoch: success.epoch, isStored: success.isStored)
         memberships[row].room = success.room
         joinedNamespace(memberships[row].namespace)
+        entered(memberships[row], success)
         return memberships[row]
     }
 
@@ -298,13 +284,13 @@ class ClientSession {
     /// Leaves a room. Its queued messages are removed, so that none is delivered after a new subscription.
     final func leave(_ name: RoomName) {
         guard let row = memberships.firstIndex(where: { $0.name == name }) else { return }
-        let left = memberships.remove(at: row)
-        if left.room >= 0 { forget(left.room) }
-        leftNamespace(left.namespace)
+        let former = memberships.remove(at: row)
+        if former.room >= 0 { forget(former.room) }
+        leftNamespace(former.namespace)
         _ = edge.broker.unsubscribe(id, room: name)
         edge.calledBroker()
         // The broker no longer answers the request.
-        if let number = left.pending { gaveUp(number) }
+        if let number = former.pending { gaveUp(number) }
     }
 
     /// The client subscribes to a room that the server had already given it. The room's queued messages are removed and
@@ -330,6 +316,7 @@ class ClientSession {
     /// Removes the queued messages of a room. Returns the offset of the first one, if there was any.
     @discardableResult
     private final func forget(_ room: HubRoomID) -> UInt64? {
+        left(room)
         pausedRooms.removeAll { $0 == room }
         if !edge.presencePushes.isEmpty, let name = edge.rooms[room]?.name {
             edge.presencePushes.cancel(RoomName(name), of: id)
@@ -374,6 +361,8 @@ class ClientSession {
     }
 
     final func isPaused(_ room: HubRoomID) -> Bool { pausedRooms.contains(room) }
+    /// Output waits for the connection.
+    final var isBehind: Bool { backlog != nil || !pausedRooms.isEmpty || !isWritable }
 
     /// Queues a frame that cannot be added to this turn's list, because the connection is not writable, has a queue, or
     /// the list is full.

@@ -18,6 +18,10 @@ package protocol EdgeBroker: AnyObject {
         producer: ProducerStamp?,
         idempotencyKey: ArraySlice<UInt8>
     )
+    /// Answered by `.published`.
+    func order(_ token: RequestToken, _ order: RoomOrder)
+    /// Answered by `.channels`.
+    func scheduled(_ token: RequestToken, room: RoomName, after place: SchedulePlace, limit: Int)
     /// Answered by `.subscribed`.
     func subscribe(_ token: RequestToken, room: RoomName, options: SubscribeOptions)
     /// Takes effect at once. Returns false if the session was not subscribed.

@@ -26,6 +26,8 @@ package struct GatewayNamespace: Sendable, Equatable {
     /// The heartbeat of connections that subscribe to these rooms, if it is tighter than their own.
     package var heartbeat: Heartbeat?
     package var presence = PresenceRules()
+    /// Nil: a consumer gets a message again only when it subscribes again.
+    package var redelivery: RedeliveryRules?
 
     package init(prefix: [UInt8] = []) { self.prefix = prefix }
 }

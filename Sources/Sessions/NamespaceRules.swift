@@ -41,6 +41,8 @@ struct NamespaceIndex {
     /// Sorted by length, longest first. The last one is empty and matches all remaining rooms.
     private let prefixes: ContiguousArray<[UInt8]>
     private let rules: ContiguousArray<NamespaceRules>
+    /// Apart from `rules`, which each publish copies.
+    private let redeliveries: [RedeliveryRules?]
     /// The row where the search begins for each first byte. It skips longer prefixes that begin with another byte.
     private let first: ContiguousArray<Int32>
     /// True if the rooms of some namespace have members.
@@ -53,6 +55,7 @@ struct NamespaceIndex {
         prefixes = ContiguousArray(sorted.map(\.prefix))
         haveMembers = sorted.contains { $0.presence.hasMembers }
         rules = ContiguousArray(sorted.map { NamespaceRules($0, knowsUsers: knowsUsers) })
+        redeliveries = sorted.map(\.redelivery)
         first = ContiguousArray(
             (0..<256).map { byte in
                 Int32(sorted.firstIndex { $0.prefix.first.map { Int($0) == byte } ?? true } ?? sorted.count - 1)
@@ -65,6 +68,7 @@ struct NamespaceIndex {
     var deflates: Bool { rules.contains(where: \.isDeflated) }
 
     subscript(row: Int32) -> NamespaceRules { rules[Int(row)] }
+    func redelivery(_ row: Int32) -> RedeliveryRules? { redeliveries[Int(row)] }
 
     /// Returns the row of the namespace with the longest matching prefix.
     func row(of room: RoomName) -> Int32 {

@@ -11,7 +11,7 @@ final class PlainSession: ClientSession {
     private enum Number {
         /// A room that the server gives to the session at the start.
         static let given: UInt64 = 0
-        /// The room in the URL.
+        /// The room in the URL, or one that a backend gives. The client is told when it is in it.
         static let named: UInt64 = 1
     }
 
@@ -161,7 +161,7 @@ final class PlainSession: ClientSession {
         let id = takeID(number)
         switch result {
         case .success(let success):
-            if let membership = enter(name, success) { edge.enter(self, membership, as: edge.clientID(of: self.id)) }
+            if let membership = enter(name, success) { edge.enter(self, membership, as: connectionID) }
             if number != Number.given { send { PlainEncoder.appendJoined(room: name.bytes, to: &$0) } }
             if !id.isEmpty { send { PlainEncoder.appendAcknowledge(id: id, to: &$0) } }
             deliver(success.publications[...], room: success.room)
@@ -181,7 +181,28 @@ final class PlainSession: ClientSession {
 
     /// Clients of `/ws` have no positions, so the server joins the room again.
     override func lost(_ membership: Membership) {
-        join(membership.name, Number.given, isServerSide: membership.isServerSide)
+        guard membership.hasToken else {
+            return join(membership.name, Number.given, isServerSide: membership.isServerSide)
+        }
+        var renewed = membership
+        (renewed.pending, renewed.room) = (Number.given, -1)
+        join(renewed, SubscribeOptions(patience: .endless))
+    }
+
+    override func receive(_ subscription: ServerSubscription) -> Bool {
+        let given = membership(by: subscription, for: Number.named)
+        guard !memberships.contains(where: { $0.name == given.name }) else { return true }
+        var options = SubscribeOptions(subscription.request)
+        options.patience = .endless
+        join(given, options)
+        return true
+    }
+
+    override func dismiss(from room: RoomName) -> Bool {
+        guard memberships.contains(where: { $0.name == room }) else { return false }
+        leave(room)
+        send { PlainEncoder.appendLeft(room: room.bytes, to: &$0) }
+        return true
     }
 
     // MARK: Losses

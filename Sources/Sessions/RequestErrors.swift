@@ -43,6 +43,12 @@ extension RequestError {
             ClientError(code: 107, message: "message too large: the limit is \(limit) bytes")
         case .refused(let outcome): outcome.clientError
         case .notStored: ClientError(code: 108, message: "the room keeps no history")
+        case .noOrders:
+            ClientError(
+                code: 108,
+                message: "this needs cluster or standalone mode at feature level 3: upgrade all nodes, and see "
+                    + "cluster.highest_feature_level"
+            )
         case .tooLong: .badRequest
         }
     }
@@ -58,7 +64,12 @@ extension PublishOutcome {
         case .unknownProducer:
             ClientError(code: 107, message: "unknown producer: begin at sequence 0 with a higher epoch")
         case .limitReached: ClientError(code: 107, message: "limit reached: rooms per partition or producers per room")
-        case .appended, .duplicate, .duplicateUnknownOffset: .badRequest
+        case .scheduleFull:
+            ClientError(
+                code: 107,
+                message: "limit reached: \(Schedule.bytesMax >> 20) MiB of scheduled messages per partition"
+            )
+        case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed: .badRequest
         }
     }
 

@@ -15,17 +15,19 @@ struct ServerCalls {
 
     typealias Outcome = Result<ServerResult, Failure>
 
-    /// What the broker answers.
+    /// What the broker answers, or the nodes together.
     enum Answer {
         case published(Result<PublishOutcome, RequestError>)
         case history(Result<HistoryResult, RequestError>)
         case presence(Result<PresencePage, PresenceError>)
+        case channels(Result<ChannelReply, RequestError>)
+        case sessions(Result<SessionReport, ClientError>)
     }
 
     /// A call that is under way. Each of its steps is one request to the broker.
     private final class Run {
         let call: ServerCall
-        let steps: [ServerCall]
+        var steps: [ServerCall]
         let identity: Identity
         /// The request of the first step. The others have the following numbers.
         let first: RequestToken
@@ -80,6 +82,7 @@ struct ServerCalls {
         while run.unanswered == 0, let count = run.groups.popFirst() {
             for row in run.outcomes.count..<(run.outcomes.count + count) {
                 let token = RequestToken(session: run.first.session, command: run.first.command + UInt64(row))
+                name(&run.steps[row])
                 let failure = ask(run.steps[row], by: run.identity, token)
                 run.outcomes.append(failure.map { .failure($0) })
                 if failure == nil { run.unanswered += 1 }
@@ -94,6 +97,15 @@ struct ServerCalls {
         return ServerCalls.outcome(of: run.call, from: &outcomes)
     }
 
+    /// Gives a scheduled message its id, if the backend has not. With the idempotency key as the id, a repeated request
+    /// replaces the first one.
+    private func name(_ step: inout ServerCall) {
+        guard case .publish(var request) = step, request.schedule?.id.isEmpty == true else { return }
+        let key = request.idempotencyKey
+        request.schedule?.id = key.isEmpty ? edge.makeClientID()[...] : key
+        step = .publish(request)
+    }
+
     // MARK: Outcomes
 
     /// Puts the outcome of a call together from those of its steps.
@@ -103,12 +115,25 @@ struct ServerCalls {
             return .success(.broadcast(requests.map { _ in steps.removeFirst().mapError(\.error) }))
         case .batch(let calls, _):
             return .success(.batch(calls.map { outcome(of: $0, from: &steps).mapError(\.error) }))
-        case .publish, .history, .presence, .presenceStats: return steps.removeFirst()
+        default: return steps.removeFirst()
         }
     }
 
     private func outcome(of step: ServerCall, _ answer: Answer) -> Outcome {
         switch answer {
+        case .published(.success(.scheduled(let due))):
+            guard case .publish(let request) = step else { return .failure(Failure(.internalError)) }
+            return .success(.schedule(id: Array(request.schedule?.id ?? []), due: due))
+        case .published(.success(.removed(let count))):
+            if case .unschedule = step { return .success(.unschedule(wasWaiting: count > 0)) }
+            return .success(.historyRemove(removed: count))
+        case .channels(.success(let reply)):
+            guard case .scheduled(let page) = reply else { return .failure(Failure(.internalError)) }
+            let cursor = page.next.map { ScheduleCursor(due: $0.due, serial: $0.serial) }
+            return .success(.scheduled(page.messages.map { ListedMessage($0) }, total: page.total, cursor: cursor))
+        case .sessions(let result):
+            guard case .sessions(let call) = step else { return .failure(Failure(.internalError)) }
+            return result.map { .sessions(call.method, $0) }.mapError { Failure($0) }
         case .published(.success(let outcome)):
             guard let (position, isDuplicate) = outcome.accepted else { return .failure(Failure(outcome.clientError)) }
             return .success(.publish(epoch: position?.epoch, offset: position?.offset ?? 0, isDuplicate: isDuplicate))
@@ -118,7 +143,8 @@ struct ServerCalls {
         case .presence(.success(let page)):
             if case .presenceStats = step { return .success(.presenceStats(clients: page.clients, users: page.users)) }
             return .success(.presence(page.members.map { ClientInfo($0) }, cursor: page.next))
-        case .published(.failure(let error)), .history(.failure(let error)): return .failure(Failure(error.clientError))
+        case .published(.failure(let error)), .history(.failure(let error)), .channels(.failure(let error)):
+            return .failure(Failure(error.clientError))
         case .presence(.failure(let error)): return .failure(Failure(error.clientError))
         }
     }
@@ -135,8 +161,42 @@ struct ServerCalls {
         case .presence(let channel, let page):
             return ask(query: PresenceQuery(RoomName(channel), page), by: identity, token)
         case .presenceStats(let channel): return ask(query: PresenceQuery(room: RoomName(channel)), by: identity, token)
-        case .broadcast, .batch: preconditionFailure("a step is about one room")
+        case .historyRemove(let channel):
+            guard identity.isBackend else { return Failure(ServerCalls.needsKey) }
+            edge.audit(.publish, RoomName(channel), by: identity)
+            edge.broker.order(token, .clear(RoomName(channel)))
+        case .scheduled(let channel, let cursor, let limit):
+            // Whoever may only read the room must not see its messages before their time.
+            if let refusal = edge.refusal(of: .publish, in: RoomName(channel), by: identity)
+                ?? edge.readRefusal(of: RoomName(channel), by: identity)
+            {
+                return Failure(refusal)
+            }
+            let place = SchedulePlace(due: cursor.due, serial: cursor.serial)
+            edge.broker.scheduled(token, room: RoomName(channel), after: place, limit: limit)
+        case .unschedule(let channel, let id):
+            if let refusal = edge.refusal(of: .publish, in: RoomName(channel), by: identity) { return Failure(refusal) }
+            edge.broker.order(token, .cancel(RoomName(channel), id: Array(id)))
+        case .sessions(let call): return ask(everyNode: call, by: identity, token)
+        case .broadcast, .batch: preconditionFailure("these consist of steps")
         }
+        return nil
+    }
+
+    /// Without a key, the API takes requests from loopback, and that includes whoever a balancer there lets through.
+    private static let needsKey = ClientError(code: 103, message: "permission denied: this method needs auth.api_key")
+
+    private func ask(everyNode call: SessionCall, by identity: Identity, _ token: RequestToken) -> Failure? {
+        guard identity.isBackend else { return Failure(ServerCalls.needsKey) }
+        guard let finder = edge.finder else {
+            return Failure(ClientError(code: 108, message: "in Redis mode, a node does not reach the others' clients"))
+        }
+        finder.ask(call) { [edge] result in
+            edge.readClocks()
+            edge.publisher(token.session)?.take(.sessions(result), to: token.command)
+            edge.finishInput()
+        }
+        return nil
     }
 
     private func ask(query: PresenceQuery, by identity: Identity, _ token: RequestToken) -> Failure? {
@@ -150,6 +210,16 @@ struct ServerCalls {
         if let error = refusal(ofUnsupported: request.unsupported.map(\.description), room) { return Failure(error) }
         if let refusal = edge.publishRefusal(of: room, bytes: request.data.count, by: identity, &allowance) {
             return Failure(status: refusal.status, error: refusal.error)
+        }
+        if let schedule = request.schedule {
+            let message = ScheduledMessage(
+                id: Array(schedule.id),
+                due: schedule.time,
+                idempotencyKey: Array(request.idempotencyKey),
+                body: Array(request.encodedBody())
+            )
+            edge.broker.order(token, .schedule(room, message, delay: schedule.delay))
+            return nil
         }
         edge.broker.publish(
             token,
@@ -191,5 +261,12 @@ extension ServerCalls.Failure {
             case ClientError.permissionDenied.code: .forbidden
             default: .badRequest
             }
+    }
+}
+
+extension ListedMessage {
+    fileprivate init(_ message: ScheduledMessage) {
+        let publication = Publication(offset: 0, timestamp: 0, body: message.body[...])
+        self.init(id: message.id, due: message.due, EncodedPublication.outgoing(publication, isStored: false, id: []))
     }
 }

@@ -2,24 +2,45 @@ import Access
 import ClientProtocol
 import Primitives
 
-/// What a backend says of a client that connects: the answer of Centrifugo's connect proxy.
-/// Source: https://centrifugal.dev/docs/server/proxy#connect-proxy
+/// What a backend says of a client that connects, or to a client's call: the answers of Centrifugo's proxies.
+/// Source: https://centrifugal.dev/docs/server/proxy
 package enum BackendAnswer {
-    /// Reads the body of the response. Throws the reason for which the client is sent away.
-    package static func read(_ body: [UInt8]) throws(ConnectRefusal) -> TokenClaims {
-        guard let members = try? JSONMembers(body) else { throw unusable("has sent no JSON object") }
+    /// The setting that names the backend.
+    package enum Hook: String, Sendable {
+        case connect = "auth.connect_url"
+        case rpc = "gateway.rpc_url"
+    }
+
+    private static func result(in body: [UInt8], at hook: Hook) throws(ConnectRefusal) -> JSONMembers {
+        guard let members = try? JSONMembers(body) else { throw unusable(hook, "has sent no JSON object") }
         if let refusal = members.object("disconnect") { throw disconnect(refusal) }
         if let refusal = members.object("error") { throw error(refusal) }
         guard let result = members.object("result") else {
-            throw unusable("has sent neither result, nor error, nor disconnect")
+            throw unusable(hook, "has sent neither result, nor error, nor disconnect")
         }
+        return result
+    }
+
+    /// Reads the body of the response to a client's call, and returns the data for the client.
+    package static func readCall(_ body: [UInt8]) throws(ConnectRefusal) -> [UInt8] {
+        let result = try result(in: body, at: .rpc)
+        guard let text = result.text("b64data"), !text.isEmpty else { return result.valueText("data") ?? [] }
+        guard let bytes = Base64.standard.decode(text[...]) else {
+            throw unusable(.rpc, "has sent b64data that is no base64")
+        }
+        return bytes
+    }
+
+    /// Reads the body of the response about a client that connects. Throws the reason for which it is sent away.
+    package static func read(_ body: [UInt8]) throws(ConnectRefusal) -> TokenClaims {
+        let result = try result(in: body, at: .connect)
         do throws(TokenRefusal) {
             var claims = try TokenClaims(result, rolesIn: "roles", userIn: "user")
             try claims.readData(result)
             claims.isGuest = claims.user.isEmpty
             return claims
         } catch {
-            throw unusable("has sent a result that is not usable: \(error.text)")
+            throw unusable(.connect, "has sent a result that is not usable: \(error.text)")
         }
     }
 
@@ -28,11 +49,11 @@ package enum BackendAnswer {
     /// - Parameters:
     ///   - what: what the backend has done.
     ///   - more: what only the operator may know.
-    package static func unusable(_ what: String, _ more: String = "") -> ConnectRefusal {
+    package static func unusable(_ hook: Hook, _ what: String, _ more: String = "") -> ConnectRefusal {
         let error = ClientError(code: 100, message: "the backend \(what)", isTemporary: true)
         return ConnectRefusal(
             .error(error),
-            because: "auth.connect_url: the backend \(what)" + (more.isEmpty ? "" : ": \(more)")
+            because: "\(hook.rawValue): the backend \(what)" + (more.isEmpty ? "" : ": \(more)")
         )
     }
 

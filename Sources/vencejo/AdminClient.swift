@@ -63,7 +63,12 @@ package struct AdminClient: Equatable, Sendable, CustomStringConvertible {
     /// Sends a command and returns the node's answer. Throws `Refusal` with the reason if the node does not accept it.
     @discardableResult
     package func post(_ path: String, timeout: Interval = .seconds(5)) async throws -> [UInt8] {
-        let response = try await send("POST", path, json: [], timeout: timeout)
+        try await body(of: "POST", path, timeout: timeout)
+    }
+
+    /// Returns the body of the answer, or throws the node's refusal.
+    func body(of method: String, _ path: String, timeout: Interval) async throws -> [UInt8] {
+        let response = try await send(method, path, json: [], timeout: timeout)
         if response.status == 200 { return response.body }
         throw Refusal(
             description: AdminRefusal(json: response.body)?.error ?? "\(response.status) \(response.text)",

@@ -3,30 +3,6 @@ import ArgumentParser
 import ClusterConfiguration
 import Primitives
 
-/// Sends commands for the control group to any node that answers, which forwards them to the group's leader.
-private enum AnyNode {
-    static func post(_ path: String, _ options: ConfigurationOptions) async throws -> [UInt8] {
-        let cluster = await ClusterAdmin.open(try options.load())
-        var failures: [String] = []
-        for door in cluster.doors {
-            do {
-                return try await door.client.post(path, timeout: .seconds(12))
-            } catch let refusal as AdminClient.Refusal where !refusal.mayAskOthers {
-                Output.error("vencejo: \(refusal)")
-                throw ExitCode.failure
-            } catch {
-                failures.append("\(door.name): \(AdminClient.explain(error))")
-            }
-        }
-        if cluster.doors.isEmpty { failures = await cluster.survey().map { "\($0.node.id): \($0.reason)" } }
-        Output.error("vencejo: no node can do it: \(failures.joined(separator: "; "))")
-        if cluster.doors.isEmpty, let advice = ClusterAdmin.advice(cluster.configuration, failures) {
-            Output.error(advice)
-        }
-        throw ExitCode.failure
-    }
-}
-
 /// `vencejo rebalance`.
 struct RebalanceCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -113,13 +89,7 @@ struct RevokeCommand: AsyncParsableCommand {
         guard let period = SettingText.duration(period) else {
             throw ValidationError("--for is a duration such as 24h or 30m")
         }
-        let name = user.utf8.map { byte in
-            let character = Character(UnicodeScalar(byte))
-            if character.isASCII, character.isLetter || character.isNumber { return String(character) }
-            let digits = String(byte, radix: 16)
-            return "%" + (digits.utf8.count < 2 ? "0" : "") + digits
-        }.joined()
-        let query = "user=\(name)&for=\(SettingText.duration(period))" + (undo ? "&undo=1" : "")
+        let query = "user=\(AnyNode.escaped(user))&for=\(SettingText.duration(period))" + (undo ? "&undo=1" : "")
         _ = try await AnyNode.post("/revoke?" + query, configurationOptions)
         Output.line(undo ? "the tokens of \(user) are accepted again" : "\(user) needs a new token on all nodes")
     }

@@ -70,6 +70,7 @@ struct RestoredNode: Sendable {
                     configuration: own,
                     node: name,
                     live: LiveSettings(own),
+                    showsBackup: true,
                     logger: logger
                 )
                 ending.note("it was stopped")

@@ -496,6 +496,13 @@ final class MiniClient {
         return token.command
     }
 
+    @discardableResult
+    func order(_ order: RoomOrder) -> UInt64 {
+        let token = token()
+        cluster.broker(number).hub.order(token, order)
+        return token.command
+    }
+
     func subscribe(_ room: String, _ options: SubscribeOptions = SubscribeOptions()) {
         cluster.broker(number).hub.subscribe(token(), room: RoomName(room), options: options)
     }

@@ -22,7 +22,7 @@ import Testing
         "RedisBridge": ["redis"],
         "NodeMetrics": ["slo"],
         "NodeSetup": ["cluster.threads", "cluster.io_uring", "cluster.busy_polling"],
-        "NodeDoors": ["gateway.listen_backlog"],
+        "NodeDoors": ["gateway.listen_backlog", "gateway.rpc_url"],
         "ShimListeners": ["resp.cluster_redirects"],
         "NodeStorage, DiskWatch": ["log.sync", "log.min_free_disk"],
         "ClientTokens": ["secret", "keys", "audience", "issuer", "roles"].map { "auth.token_\($0)" },
@@ -37,6 +37,8 @@ import Testing
     private static let base: ClusterConfiguration = {
         var configuration = ClusterConfiguration()
         configuration.nodes = [ClusterConfiguration.Node()]
+        // Two other settings have no effect without it.
+        configuration.namespaces[0].ackTimeout = .seconds(7)
         return configuration
     }()
 

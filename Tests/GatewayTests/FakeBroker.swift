@@ -40,6 +40,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     var publishTimestampShift: UInt64 = 0
     var members: [(room: RoomName, session: SessionID, member: PresenceMember, watches: Bool)] = []
     var queries: [PresenceQuery] = []
+    var orders: [RoomOrder] = []
     var nextPage: Result<PresencePage, PresenceError>?
 
     var openSessions: Int { isOpen.count { $0 } }
@@ -220,6 +221,20 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     func announce(_ events: [PresenceEvent], in room: String) {
         let watchers = members.filter { $0.room == RoomName(room) && $0.watches }.map(\.session)
         directives.append(.presenceChanged(RoomName(room), events, for: watchers))
+    }
+
+    func order(_ token: RequestToken, _ order: RoomOrder) {
+        orders.append(order)
+        var outcome = PublishOutcome.removed(1)
+        if case .schedule(_, let message, let delay) = order { outcome = .scheduled(message.due + delay) }
+        directives.append(.published(token, .success(outcome)))
+    }
+
+    func scheduled(_ token: RequestToken, room: RoomName, after place: SchedulePlace, limit: Int) {
+        let messages = orders.compactMap { if case .schedule(room, let message, _) = $0 { message } else { nil } }
+        let next = SchedulePlace(due: place.due + 1, serial: UInt64(limit))
+        let page = SchedulePage(total: UInt64(messages.count), messages: messages, next: next)
+        directives.append(.channels(token, .success(.scheduled(page))))
     }
 
     func presence(_ token: RequestToken, query: PresenceQuery) {

@@ -281,15 +281,24 @@ struct RandomMessages {
         case 24:
             let query: ChannelQuery = [
                 .names(nil), .names(Glob(bytes(20))), .counts(list(9) { $0.room() }), .patterns,
-            ][Int(random.below(4))]
+                .scheduled(room(), after: SchedulePlace(due: number(), serial: number()), limit: 7),
+            ][Int(random.below(5))]
             return .channelQuery(partition(), token: number(), query)
         default:
             let reply: ChannelReply = [
                 .names(list(9) { $0.room() }), .counts(list(9) { $0.number() }),
-                .patterns(list(9) { Glob($0.bytes(20)) }),
-            ][Int(random.below(3))]
+                .patterns(list(9) { Glob($0.bytes(20)) }), .scheduled(schedulePage()),
+            ][Int(random.below(4))]
             return .channelReply(partition(), token: number(), reply)
         }
+    }
+
+    private mutating func schedulePage() -> SchedulePage {
+        let messages = list(5) {
+            ScheduledMessage(id: $0.bytes(20), due: $0.number(), idempotencyKey: $0.bytes(20), body: $0.bytes(50))
+        }
+        let next = random.below(2) == 0 ? nil : SchedulePlace(due: number(), serial: number())
+        return SchedulePage(total: number(), messages: messages, next: next)
     }
 
     private mutating func keyOutcome() -> KeyOutcome {
@@ -382,7 +391,8 @@ struct RandomMessages {
         let at = Position(epoch: random.next(), offset: number())
         return [
             .appended(at), .duplicate(at), .duplicateUnknownOffset, .sequenceGap(expected: number()),
-            .fenced(currentEpoch: number()), .unknownProducer, .limitReached,
-        ][Int(random.below(7))]
+            .fenced(currentEpoch: number()), .unknownProducer, .limitReached, .scheduled(number()), .scheduleFull,
+            .removed(number()),
+        ][Int(random.below(10))]
     }
 }

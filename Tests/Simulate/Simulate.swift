@@ -36,6 +36,9 @@ struct Simulate: ParsableCommand {
     @Flag(help: "Add clients that come and go in rooms with presence.")
     var presence = false
 
+    @Flag(help: "Add a backend that schedules and cancels messages.")
+    var schedule = false
+
     @Flag(help: "Go on after a failure.")
     var keepGoing = false
 
@@ -46,7 +49,9 @@ struct Simulate: ParsableCommand {
     var twice = false
 
     func validate() throws {
-        if presence, liveness { throw ValidationError("--presence needs runs in which all faults end") }
+        if presence || schedule, liveness {
+            throw ValidationError("--presence and --schedule need runs in which all faults end")
+        }
         if let plant, PlantedBug(rawValue: plant) == nil { throw ValidationError("no such bug: \(plant)") }
     }
 
@@ -57,6 +62,7 @@ struct Simulate: ParsableCommand {
             changesLog: changeLog,
             restoresDisks: restoreDisks,
             hasPresence: presence,
+            hasSchedule: schedule,
             isTraced: trace
         )
         if let seed {

@@ -324,21 +324,34 @@ final class Oracle {
     private func note(_ effect: PartitionState.Effect, _ group: Int, simulation: Simulation) {
         switch effect {
         case .published(_, _, let room, .appended(let at), let publication?):
-            let name = room.compacted()
-            let place = Life(room: name, epoch: at.epoch)
-            let count = references[group].messages[place]?.count ?? 0
-            if Int(at.offset) != count + 1 {
-                simulation.fail("\(name): offset \(at.offset) follows \(count)")
-            }
-            references[group].messages[place, default: []].append(messageNumber(publication.body))
-            if let before = references[group].epochs.updateValue(at.epoch, forKey: name), before != at.epoch,
-                !simulation.swarm.mayEnd(name.description)
-            {
-                simulation.fail("\(name) began a new epoch")
-            }
+            note(publication, in: room, at.epoch, group, simulation: simulation)
+        case .released(let room, let epoch, let publication):
+            note(publication, in: room, epoch, group, simulation: simulation)
+            simulation.planner?.released(messageNumber(publication.body))
         case .roomsEnded(let count): simulation.sometimes.note(.roomEnded, count)
         case .moved: simulation.sometimes.note(.moved)
         case .published, .cursorsMoved: break
+        }
+    }
+
+    private func note(
+        _ publication: Publication,
+        in room: RoomName,
+        _ epoch: UInt64,
+        _ group: Int,
+        simulation: Simulation
+    ) {
+        let name = room.compacted()
+        let place = Life(room: name, epoch: epoch)
+        let count = references[group].messages[place]?.count ?? 0
+        if Int(publication.offset) != count + 1 {
+            simulation.fail("\(name): offset \(publication.offset) follows \(count)")
+        }
+        references[group].messages[place, default: []].append(messageNumber(publication.body))
+        if let before = references[group].epochs.updateValue(epoch, forKey: name), before != epoch,
+            !simulation.swarm.mayEnd(name.description)
+        {
+            simulation.fail("\(name) began a new epoch")
         }
     }
 

@@ -45,6 +45,7 @@ extension Simulation {
             let rooms = ["be:hall", clientChance.pick(stored.filter { !swarm.isLonely($0) })]
             for number in 0..<8 { clients.append(Visitor(self, room: rooms[number % 2])) }
         }
+        if options.hasSchedule { clients.append(Planner(self)) }
         for client in clients {
             after(clientChance.microseconds(0...50_000)) { client.begin() }
         }

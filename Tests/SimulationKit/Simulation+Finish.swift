@@ -48,6 +48,7 @@ extension Simulation {
             if firstLevel < BrokerSettings.supportedFeatureLevel { sometimes.note(.upgraded) }
         }
         if options.hasPresence, !wait(.seconds(7), "presence is exact", { presenceIsExact }) { return }
+        if let planner, !wait(.seconds(20), "scheduled messages are published", { planner.isServed }) { return }
         if options.changesLog, !changeLog() { return }
         readBack()
     }

@@ -31,6 +31,8 @@ package struct SimulationOptions: Sendable {
     /// Clients come and go in rooms with presence, which must be exact in the end. Not for liveness runs, whose feature
     /// level may stay too low.
     package var hasPresence = false
+    /// A backend schedules and cancels messages, each of which must be published once or never. Not for liveness runs.
+    package var hasSchedule = false
     /// Keep every event as a line of text.
     package var isTraced = false
     /// The length of the part with faults, in virtual time; nil to draw it.
@@ -42,9 +44,11 @@ package struct SimulationOptions: Sendable {
         changesLog: Bool = false,
         restoresDisks: Bool = false,
         hasPresence: Bool = false,
+        hasSchedule: Bool = false,
         isTraced: Bool = false
     ) {
         self.hasPresence = hasPresence
+        self.hasSchedule = hasSchedule
         self.changesLog = changesLog
         self.restoresDisks = restoresDisks
         self.isLiveness = isLiveness
@@ -59,6 +63,7 @@ package struct SimulationOptions: Sendable {
         if changesLog { command += " --change-log" }
         if restoresDisks { command += " --restore-disks" }
         if hasPresence { command += " --presence" }
+        if hasSchedule { command += " --schedule" }
         if let planted { command += " --plant \(planted.rawValue)" }
         return command
     }

@@ -94,9 +94,10 @@ struct SimulationTests {
         #expect(seen[.severalTurnedBack] > 0 && seen[.lossToldAtStart] > 0 && seen[.lossToldLater] > 0)
     }
 
-    @Test("when faults have ended, everybody knows exactly who is in the room, and no join lacks its leave")
+    @Test("after faults, presence is exact, no join lacks its leave, and each scheduled message was published once")
     func presence() async {
-        for result in await SimulationTests.run(SimulationTests.seeds(20), SimulationOptions(hasPresence: true)) {
+        let options = SimulationOptions(hasPresence: true, hasSchedule: true)
+        for result in await SimulationTests.run(SimulationTests.seeds(20), options) {
             #expect(result.isGood, "\(result.report)")
         }
     }

@@ -1,0 +1,28 @@
+/// A message that a consumer has failed to process, as the dead-letter room gets it.
+package struct DeadLetter {
+    package let json: [UInt8]
+
+    /// - Parameters:
+    ///   - consumer: the name of the cursor, or empty.
+    ///   - reason: what the consumer has said of its last attempt. Nil if it was silent.
+    package init(
+        room: ArraySlice<UInt8>,
+        consumer: ArraySlice<UInt8>,
+        user: ArraySlice<UInt8>,
+        attempts: UInt64,
+        reason: ArraySlice<UInt8>?,
+        publication: OutgoingPublication
+    ) {
+        var out: [UInt8] = []
+        var fields = MessageWriter(.json, &out)
+        fields.text("channel", 0, room, &out)
+        fields.text("cursor", 0, consumer, &out)
+        fields.text("user", 0, user, &out)
+        fields.number("attempts", 0, attempts, &out)
+        fields.text("cause", 0, reason == nil ? "timeout" : "nack", &out)
+        if let reason, !reason.isEmpty { fields.text("reason", 0, reason, &out) }
+        fields.message("pub", 0, &out, publication.write)
+        fields.end(&out)
+        json = out
+    }
+}

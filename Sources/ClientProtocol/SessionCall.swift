@@ -1,0 +1,225 @@
+/// A call of the server API that concerns connections. No registry knows them, so the call goes to every node.
+package struct SessionCall: Equatable, Sendable {
+    package enum Action: Equatable, Sendable {
+        case subscribe(ServerSubscription)
+        case unsubscribe(channel: ArraySlice<UInt8>)
+        case disconnect(Disconnect)
+        /// Moves the end of the connections' tokens, in milliseconds since 1970. Nil: they never end.
+        case refresh(end: UInt64?)
+        /// Lists the first connections in this order.
+        case list(ConnectionOrder, limit: Int)
+        /// Counts the connections in the rooms whose names match. An empty pattern matches all.
+        case channels(pattern: ArraySlice<UInt8>)
+        case info
+    }
+
+    /// The most connections in one list.
+    package static let listLimit = 10_000
+
+    package let method: ServerMethod
+    /// The JSON of the call, which is passed on to the other nodes.
+    package let body: ArraySlice<UInt8>
+    package let filter: SessionFilter
+    package let action: Action
+}
+
+/// Chooses the connections that have everything that is not empty here.
+package struct SessionFilter: Equatable, Sendable {
+    package var user: ArraySlice<UInt8> = []
+    /// The id of a connection.
+    package var client: ArraySlice<UInt8> = []
+    /// A room that the connection is in.
+    package var room: ArraySlice<UInt8> = []
+    package var address = ""
+    /// The ids of connections that are not chosen.
+    package var spared: Set<[UInt8]> = []
+
+    fileprivate var choosesAll: Bool { user.isEmpty && client.isEmpty && room.isEmpty && address.isEmpty }
+}
+
+/// A subscription that a backend gives to connections.
+package struct ServerSubscription: Equatable, Sendable {
+    /// The room, and where to begin in it.
+    package var request = SubscribeRequest()
+    /// What others see of the client in this room: JSON, or empty.
+    package var info: ArraySlice<UInt8> = []
+    /// What the client gets with the subscription: JSON, or empty.
+    package var data: ArraySlice<UInt8> = []
+}
+
+/// Which connections come first in a list.
+package enum ConnectionOrder: String, CaseIterable, Sendable {
+    /// The oldest.
+    case age
+    /// Those with the most bytes that wait for them.
+    case lag
+    /// Those in the most rooms.
+    case rooms
+    /// By the names of their users.
+    case user
+
+    /// What the order looks at.
+    package struct Key: Sendable {
+        fileprivate var age: UInt64
+        fileprivate var lag: Int
+        fileprivate var rooms: Int
+        fileprivate var user: [UInt8]
+
+        package init(age: UInt64, lag: Int, rooms: Int, user: [UInt8]) {
+            self.age = age
+            self.lag = lag
+            self.rooms = rooms
+            self.user = user
+        }
+    }
+
+    /// Between connections that are equal in this order, the older one comes first.
+    package func precedes(_ one: Key, _ other: Key) -> Bool {
+        switch self {
+        case .lag where one.lag != other.lag: one.lag > other.lag
+        case .rooms where one.rooms != other.rooms: one.rooms > other.rooms
+        case .user where one.user != other.user: one.user.lexicographicallyPrecedes(other.user)
+        default: one.age > other.age
+        }
+    }
+}
+
+extension SessionCall {
+    /// Returns nil if the method is not about connections.
+    package init?(
+        _ method: ServerMethod,
+        _ body: ArraySlice<UInt8>,
+        limits: ClientProtocolLimits = ClientProtocolLimits()
+    ) throws(BodyRefusal) {
+        guard let names = SessionFields.names(of: method) else { return nil }
+        var fields = SessionFields(limits: limits)
+        let known = names.map { ($0, SessionFields.forms[$0] ?? "") }
+        try ServerAPI.readFields(body, limits, known, example: #"{"user":"ann"}"#) { (name, reader) throws(JSONError) in
+            try fields.take(name, &reader)
+        }
+        self.method = method
+        self.body = body
+        action = try fields.action(of: method)
+        filter = fields.filter
+    }
+}
+
+/// The members of a `SessionCall` that is being read.
+private struct SessionFields {
+    static let forms = [
+        "user": "a text", "client": "the id of a connection", "address": "an IP address, as a text",
+        "channel": ServerAPI.channelForm, "info": "JSON of at most 16 KiB", "data": "JSON with at most 64 levels",
+        "recover_since": #"an object of "offset", a whole number, and "epoch", a text"#,
+        "whitelist": "a list of at most 1,000 ids of connections",
+        "disconnect": #"an object of "code", from 3000 to 4999, and "reason", a text of at most 123 bytes"#,
+        "expired": "true or false", "expire_at": "a whole number of seconds since 1970",
+        "expression": "empty: choose by user, client, channel or address",
+        "sort": "one of " + ConnectionOrder.allCases.map(\.rawValue).joined(separator: ", "),
+        "limit": "a whole number up to \(SessionCall.listLimit)", "pattern": "a text such as chat:*",
+    ]
+
+    static func names(of method: ServerMethod) -> [String]? {
+        switch method {
+        case .subscribe: ["user", "client", "channel", "info", "data", "recover_since"]
+        case .unsubscribe: ["user", "client", "channel"]
+        case .disconnect: ["user", "client", "channel", "address", "whitelist", "disconnect"]
+        case .refresh: ["user", "client", "expired", "expire_at"]
+        case .connections: ["user", "client", "channel", "address", "sort", "limit", "expression"]
+        case .channels: ["pattern"]
+        case .info: []
+        case .publish, .broadcast, .batch, .history, .historyRemove, .presence, .presenceStats, .scheduled, .unschedule:
+            nil
+        }
+    }
+
+    let limits: ClientProtocolLimits
+    private(set) var filter = SessionFilter()
+    private var subscription = ServerSubscription()
+    private var farewell = Disconnect.forceDisconnect
+    private var isExpired = false
+    private var end: UInt64 = 0
+    private var order = ConnectionOrder.age
+    private var limit: UInt64 = 0
+    private var pattern: ArraySlice<UInt8> = []
+
+    init(limits: ClientProtocolLimits) { self.limits = limits }
+
+    mutating func take(_ name: MemberName, _ reader: inout FieldReader) throws(JSONError) {
+        switch name {
+        case "user": filter.user = try reader.text()
+        case "client": filter.client = try reader.text()
+        case "address": filter.address = String(decoding: try reader.text(), as: UTF8.self)
+        case "channel": subscription.request.channel = try reader.channel(limit: limits.channel)
+        case "info":
+            subscription.info = try SessionFields.value(&reader)
+            if subscription.info.count > 16 << 10 { reader.isBad = true }
+        case "data": subscription.data = try SessionFields.value(&reader)
+        case "recover_since":
+            var position = StreamPosition()
+            let isPresent = try reader.object { (reader, name) throws(JSONError) in try position.member(name, &reader) }
+            (subscription.request.recover, subscription.request.position) = (isPresent, position)
+        case "whitelist":
+            var spared: Set<[UInt8]> = []
+            try reader.list(limit: 1000) { (reader) throws(JSONError) in spared.insert(Array(try reader.text())) }
+            filter.spared = spared
+        case "disconnect": farewell = try SessionFields.disconnect(&reader)
+        case "expired": isExpired = try reader.boolean()
+        case "expire_at": end = try reader.number(limit: .max / 1000) * 1000
+        case "sort":
+            let wanted = ConnectionOrder(rawValue: String(decoding: try reader.text(), as: UTF8.self))
+            if let wanted { order = wanted } else { reader.isBad = true }
+        case "limit": limit = try reader.number(limit: UInt64(SessionCall.listLimit))
+        case "pattern": pattern = try reader.text(limit: limits.channel)
+        default: if try !reader.isUnused() { reader.isBad = true }
+        }
+    }
+
+    private static func value(_ reader: inout FieldReader) throws(JSONError) -> ArraySlice<UInt8> {
+        let value = try reader.raw()
+        return value.elementsEqual("null".utf8) ? [] : value
+    }
+
+    private static func disconnect(_ reader: inout FieldReader) throws(JSONError) -> Disconnect {
+        var code: UInt64 = 0
+        var reason = ""
+        try reader.object { (reader, name) throws(JSONError) in
+            switch name {
+            case "code": code = try reader.number(limit: 4999)
+            case "reason": reason = String(decoding: try reader.text(limit: 123), as: UTF8.self)
+            default: if try !reader.isUnused() { reader.isBad = true }
+            }
+        }
+        if (1..<3000).contains(code) { reader.isBad = true }
+        let usual = Disconnect.forceDisconnect
+        return Disconnect(code: code == 0 ? usual.code : UInt16(code), reason: reason.isEmpty ? usual.reason : reason)
+    }
+
+    mutating func action(of method: ServerMethod) throws(BodyRefusal) -> SessionCall.Action {
+        let channel = subscription.request.channel
+        switch method {
+        case .channels: return .channels(pattern: pattern)
+        case .info: return .info
+        case .connections:
+            filter.room = channel
+            return .list(order, limit: limit == 0 ? 1000 : Int(limit))
+        case .disconnect:
+            filter.room = channel
+            try expectFilter("user, client, channel or address")
+            return .disconnect(farewell)
+        case .refresh:
+            try expectFilter("user or client")
+            return isExpired ? .disconnect(.expired) : .refresh(end: end == 0 ? nil : end)
+        default:
+            try expectFilter("user or client")
+            guard !channel.isEmpty else {
+                throw BodyRefusal(isJSON: true, message: "channel is missing: the name of the room")
+            }
+            return method == .subscribe ? .subscribe(subscription) : .unsubscribe(channel: channel)
+        }
+    }
+
+    /// A backend whose variable for the user is empty by mistake must not reach everybody.
+    private func expectFilter(_ names: String) throws(BodyRefusal) {
+        if filter.choosesAll { throw BodyRefusal(isJSON: true, message: "whose connections? \(names) is missing") }
+    }
+}

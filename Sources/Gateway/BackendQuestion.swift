@@ -1,0 +1,62 @@
+import ClientProtocol
+import HTTPClient
+import Primitives
+import Tokens
+
+/// The body of a request to a backend's hook, with the members that Centrifugo's proxies send.
+struct BackendQuestion {
+    private var members = Array(#"{"client":"#.utf8)
+
+    /// - Parameter data: what the client has sent for the application.
+    init(client: [UInt8], _ format: ClientFormat, data: ArraySlice<UInt8>) {
+        let isJSON = data.withUnsafeBytes(PayloadForm.isJSON)
+        let isBinary = !isJSON && !data.isEmpty
+        JSONWriter.append(text: client[...], to: &members)
+        members += #","transport":"websocket","protocol":"\#(format == .json ? "json" : "protobuf")""#.utf8
+        members += #","encoding":"\#(isBinary ? "binary" : "json")""#.utf8
+        if isJSON {
+            members += #","data":"#.utf8
+            JSONWriter.append(value: data, to: &members)
+        }
+        if isBinary { add("b64data", Base64.standard.encode(Array(data))[...]) }
+    }
+
+    var body: [UInt8] { members + [UInt8(ascii: "}")] }
+
+    mutating func add(_ name: String, _ text: ArraySlice<UInt8>, evenIfEmpty: Bool = false) {
+        guard evenIfEmpty || !text.isEmpty else { return }
+        members += #","\#(name)":"#.utf8
+        JSONWriter.append(text: text, to: &members)
+    }
+
+    /// Leaves an empty list out.
+    mutating func add(_ name: String, _ texts: [ArraySlice<UInt8>]) {
+        guard !texts.isEmpty else { return }
+        for (index, text) in texts.enumerated() {
+            members += (index == 0 ? #","\#(name)":["# : ",").utf8
+            JSONWriter.append(text: text, to: &members)
+        }
+        members.append(UInt8(ascii: "]"))
+    }
+}
+
+extension BackendAnswer {
+    /// Returns the body of a response with status 200.
+    static func body(
+        of result: Result<HTTPClient.Response, HTTPClient.Failure>,
+        at hook: Hook
+    ) throws(ConnectRefusal) -> [UInt8] {
+        switch result {
+        case .success(let response) where response.status == 200: return response.body
+        case .success(let response): throw unusable(hook, "has answered \(response.status)", excerpt(of: response))
+        case .failure(let failure): throw unusable(hook, "does not answer", failure.description)
+        }
+    }
+
+    /// Returns what the response says beyond its status, as far as a line of the log can have it.
+    private static func excerpt(of response: HTTPClient.Response) -> String {
+        if let location = response.location { return "a redirect to \(location.prefix(200)), which is not followed" }
+        let text = String(decoding: response.body.prefix(200), as: UTF8.self)
+        return text.split { $0.isWhitespace || $0.isNewline }.joined(separator: " ")
+    }
+}

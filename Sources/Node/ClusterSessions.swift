@@ -1,0 +1,249 @@
+import Admin
+import Broker
+import ClientProtocol
+import ClusterConfiguration
+import EventLoops
+import Gateway
+import Locks
+import NIOCore
+import PeerProtocol
+import Primitives
+import Rooms
+import Sessions
+
+/// Finds the connections of the whole cluster, for backends and operators. It passes each call to all shards and to all
+/// other nodes, and puts their answers together. There is no registry that could be wrong after a crash.
+final class ClusterSessions: Sendable {
+    /// The first feature level whose programs know these requests.
+    private static let featureLevel: UInt16 = 3
+    /// How long a subscription may wait for the room's owner before the call is answered. It waits on after that.
+    private static let joinTime = Interval.milliseconds(1500)
+    /// How long another node has for its answer.
+    private static let patience = Interval.seconds(3)
+
+    private let setup: NodeSetup
+    private let identity: String
+    private let shards: [GatewayShard]
+    private let members: ClusterMembers
+    /// Nil if the node has no peers.
+    private let relay: AdminRelay?
+    private let turns = Turns()
+
+    init(_ node: NodeRuntime, _ shards: [GatewayShard], _ relay: AdminRelay?) {
+        setup = node.setup
+        identity = node.identity.text
+        members = node.members
+        self.shards = shards
+        self.relay = relay
+    }
+
+    /// Lets the shards' backends make calls.
+    func open() async throws {
+        for shard in shards {
+            try await shard.loop.loop.submit { shard.edge.finder = Finder(sessions: self, loop: shard.loop.loop) }.get()
+        }
+    }
+
+    // MARK: The whole cluster
+
+    private func ask(_ call: SessionCall) async -> Result<SessionReport, ClientError> {
+        let list = members.list
+        let others = relay == nil ? [] : list.nodes.map(\.name).filter { $0 != setup.own.id }
+        guard others.isEmpty || list.featureLevel >= ClusterSessions.featureLevel else {
+            let message = "this needs feature level 3: upgrade all nodes, and see cluster.highest_feature_level"
+            return .failure(ClientError(code: 108, message: message))
+        }
+        let request = AdminRequest(
+            isPost: true,
+            target: AdminDispatcher.sessions + call.method.rawValue,
+            body: Array(call.body)
+        )
+        guard request.fits else {
+            return .failure(ClientError(code: 107, message: "the call may have \(AdminRequest.bodyLimit) bytes"))
+        }
+        // Each call takes a place of the relay for each other node, and operators need some too.
+        guard await turns.begin(atOnce: max(1, 32 / max(4, others.count))) else { return .failure(.tooManyRequests) }
+        defer { turns.end() }
+        let report = await withTaskGroup(of: SessionReport.self) { group in
+            group.addTask { await self.askHere(call) }
+            for name in others { group.addTask { await self.pass(request, to: name) } }
+            var sum = SessionReport()
+            for await report in group { sum.add(report, of: call) }
+            return sum
+        }
+        guard !report.hasTooManyRooms else {
+            return .failure(ClientError(code: 107, message: "there are too many rooms for one answer: use a pattern"))
+        }
+        return .success(report)
+    }
+
+    private func pass(_ request: AdminRequest, to name: String) async -> SessionReport {
+        if let reply = await relay?.pass(request, to: name, within: ClusterSessions.patience), reply.status == 200,
+            let report = try? reply.body.decoded({ (reader) throws(DecodeError) in try SessionReport(from: &reader) })
+        {
+            return report
+        }
+        var silence = SessionReport()
+        silence.unreached = [name]
+        return silence
+    }
+
+    // MARK: This node
+
+    private func askHere(_ call: SessionCall) async -> SessionReport {
+        var answers: [(shard: GatewayShard, answer: EdgeAnswer)] = []
+        for shard in shards {
+            // Only a loop that has been shut down does not answer, and it has no clients.
+            if let answer = try? await shard.loop.loop.submit({ shard.edge.carryOut(call) }).get() {
+                answers.append((shard, answer))
+            }
+        }
+        var report = SessionReport()
+        for (_, answer) in answers { report.add(answer.report, of: call) }
+        switch call.action {
+        case .subscribe(let subscription): await awaitJoins(answers, RoomName(subscription.request.channel))
+        case .info: report.nodes = [record(answers.map(\.answer))]
+        default: break
+        }
+        return report
+    }
+
+    /// A backend that publishes after its call expects the client to get the message.
+    private func awaitJoins(_ answers: [(shard: GatewayShard, answer: EdgeAnswer)], _ room: RoomName) async {
+        let end = MonotonicClock.now() + ClusterSessions.joinTime
+        for (shard, answer) in answers {
+            var joining = answer.joining
+            while !joining.isEmpty, MonotonicClock.now() < end {
+                let asked = shard.loop.loop.scheduleTask(in: .milliseconds(1)) { [joining] in
+                    shard.edge.stillJoining(joining, room)
+                }
+                joining = (try? await asked.futureResult.get()) ?? []
+            }
+        }
+    }
+
+    private func record(_ answers: [EdgeAnswer]) -> NodeRecord {
+        var record = NodeRecord()
+        (record.identity, record.name, record.version) = (identity, setup.own.id, NodeReport.version)
+        record.clients = answers.reduce(0) { $0 + $1.report.matched }
+        record.users = Set(answers.flatMap(\.users)).count
+        record.rooms = Set(answers.flatMap(\.rooms)).count
+        record.subscriptions = answers.reduce(0) { $0 + $1.subscriptions }
+        record.secondsUp = Int((MonotonicClock.now() - setup.started).seconds)
+        return record
+    }
+
+    // MARK: The admin port
+
+    /// Returns this node's part of a call that another node has passed on. Nil if it is no such call.
+    func answerPeer(_ method: String, _ body: [UInt8]) async -> [UInt8]? {
+        guard let method = ServerMethod(rawValue: method),
+            let call = try? SessionCall(method, body[...], limits: limits)
+        else { return nil }
+        return await askHere(call).encoded()
+    }
+
+    /// Answers `GET /clients` or `POST /disconnect` with the result of the server API's call for the same purpose.
+    func answerOperator(disconnects: Bool, _ parameters: [String: String]) async -> CommandOutcome {
+        let method = disconnects ? ServerMethod.disconnect : .connections
+        let call: SessionCall?
+        do throws(BodyRefusal) {
+            call = try SessionCall(method, ClusterSessions.body(parameters)[...], limits: limits)
+        } catch {
+            return .invalid(error.message)
+        }
+        guard let call else { preconditionFailure("both methods are about connections") }
+        switch await ask(call) {
+        case .success(let report):
+            var body: [UInt8] = []
+            ServerAPI.append(.sessions(method, report), to: &body)
+            return .done(String(decoding: body, as: UTF8.self))
+        case .failure(let error): return .unavailable(error.message)
+        }
+    }
+
+    private var limits: ClientProtocolLimits {
+        var limits = ClientProtocolLimits()
+        limits.channel = shards[0].configuration.roomNameBytes
+        return limits
+    }
+
+    /// Turns the parameters of an operator's request into the body of a call.
+    private static func body(_ parameters: [String: String]) -> [UInt8] {
+        func members(_ parameters: [String: String]) -> [[UInt8]] {
+            parameters.map { name, value in
+                var member: [UInt8] = []
+                JSONWriter.append(text: name == "room" ? "channel" : name, to: &member)
+                member.append(UInt8(ascii: ":"))
+                if ["limit", "code"].contains(name), let number = UInt64(value) {
+                    JSONWriter.append(number: number, to: &member)
+                } else {
+                    JSONWriter.append(text: value, to: &member)
+                }
+                return member
+            }
+        }
+        func object(_ members: [[UInt8]]) -> [UInt8] {
+            [UInt8(ascii: "{")] + Array(members.joined(separator: [UInt8(ascii: ",")])) + [UInt8(ascii: "}")]
+        }
+        let farewell = parameters.filter { ["code", "reason"].contains($0.key) }
+        var all = members(parameters.filter { farewell[$0.key] == nil })
+        if !farewell.isEmpty { all.append(Array(#""disconnect":"#.utf8) + object(members(farewell))) }
+        return object(all)
+    }
+
+    /// Takes the calls of one shard's backends, and brings the answers back to its loop.
+    private final class Finder: SessionFinder {
+        private let sessions: ClusterSessions
+        private let loop: any EventLoop
+
+        init(sessions: ClusterSessions, loop: any EventLoop) {
+            self.sessions = sessions
+            self.loop = loop
+        }
+
+        func ask(_ call: SessionCall, _ done: @escaping (Result<SessionReport, ClientError>) -> Void) {
+            let done = NIOLoopBound(done, eventLoop: loop)
+            Task { [sessions, loop] in
+                let answer = await sessions.ask(call)
+                loop.execute { done.value(answer) }
+            }
+        }
+    }
+}
+
+/// Lets a few calls run at once, and the others wait in order. A batch may bring a thousand.
+private final class Turns: Sendable {
+    private struct State {
+        var running = 0
+        var waiting: [CheckedContinuation<Bool, Never>] = []
+    }
+
+    private static let waitingMax = 4096
+    private let state = Lock(State())
+
+    /// Returns false if too many wait already. Otherwise, `end` must follow.
+    func begin(atOnce: Int) async -> Bool {
+        await withCheckedContinuation { continuation in
+            let verdict = state.withLock { state -> Bool? in
+                guard state.running >= atOnce else {
+                    state.running += 1
+                    return true
+                }
+                guard state.waiting.count < Turns.waitingMax else { return false }
+                state.waiting.append(continuation)
+                return nil
+            }
+            if let verdict { continuation.resume(returning: verdict) }
+        }
+    }
+
+    func end() {
+        let next = state.withLock { state -> CheckedContinuation<Bool, Never>? in
+            guard state.waiting.isEmpty else { return state.waiting.removeFirst() }
+            state.running -= 1
+            return nil
+        }
+        next?.resume(returning: true)
+    }
+}

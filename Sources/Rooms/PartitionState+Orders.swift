@@ -1,0 +1,124 @@
+import DequeModule
+import Primitives
+
+/// Carries out `RoomOrder`s, and publishes scheduled messages.
+///
+/// When a message is due, the owner writes it to the log once more, as a `release`, because histories are read from
+/// there. Whether that becomes a publication is decided when it is applied: the message may have been cancelled or
+/// replaced meanwhile, or a former owner may have released it already.
+extension PartitionState {
+    /// How long a message waits if its room cannot be created, because the partition has too many.
+    private static let postponement: UInt64 = 1000
+
+    mutating func applyOrder(
+        _ order: RoomOrder,
+        _ relay: RelayID,
+        _ sequence: UInt64,
+        _ seen: UInt64,
+        _ effects: inout [Effect]
+    ) {
+        relays.resumeLooks(now: now)
+        let outcome: PublishOutcome
+        switch relays.verdict(relay, sequence) {
+        case .fresh:
+            outcome = decide(order)
+            relays.record(relay, sequence, outcome, acknowledgedBelow: seen, now: now)
+        case .repeated(let first?): outcome = first
+        case .repeated(nil), .outOfOrder: return
+        }
+        effects.append(
+            .published(relay: relay, sequence: sequence, room: order.room, outcome: outcome, publication: nil)
+        )
+    }
+
+    private mutating func decide(_ order: RoomOrder) -> PublishOutcome {
+        switch order {
+        case .schedule(let room, var message, let delay):
+            message.due = max(message.due, now + min(delay, .max - now))
+            return schedule.add(message, to: room) ? .scheduled(message.due) : .scheduleFull
+        case .cancel(let room, let id): return .removed(schedule.remove(id, from: room) == nil ? 0 : 1)
+        case .clear(let room):
+            guard let slot = roomIndex[room] else { return .removed(0) }
+            let next = rooms[slot].next
+            let (count, retained) = (next - rooms[slot].first, rooms[slot].retainedBytes)
+            rooms[slot].skip(to: next)
+            noteRetained(slot, before: retained)
+            noteLogStart(slot)
+            expire(slot)
+            return .removed(count)
+        }
+    }
+
+    /// - Parameter ordinal: the position of the release among the entry's publishes.
+    mutating func applyRelease(
+        _ release: Release,
+        _ index: LogIndex,
+        _ ordinal: UInt32,
+        _ effects: inout [Effect]
+    ) {
+        let command = release.command
+        if schedule.serial(of: release.id, in: command.room) == release.serial,
+            var message = schedule.remove(release.id, from: command.room)
+        {
+            if let slot = room(command.room) {
+                if command.idempotencyKey.isEmpty || !rooms[slot].producers.knows(command.idempotencyKey) {
+                    let publication = append(command, to: slot, index: index, ordinal: ordinal)
+                    return effects.append(.released(command.room, epoch: rooms[slot].epoch, publication))
+                }
+            } else {
+                message.due = now + PartitionState.postponement
+                let fits = schedule.add(message, to: command.room.compacted())
+                assert(fits, "the message has just left this much room")
+            }
+        }
+        rejected.append(Rejected(index: index, ordinal: ordinal))
+    }
+
+    // MARK: For the owner
+
+    package var scheduledCount: Int { schedule.count }
+
+    /// When the next scheduled message is due, without those that `takeRelease` has returned.
+    package var nextRelease: Timestamp? { schedule.nextDue }
+
+    /// Returns the command that publishes the first scheduled message that is due at `time`. That it was taken is the
+    /// owner's own note, and not part of the replicated state.
+    package mutating func takeRelease(at time: Timestamp) -> Release? {
+        schedule.takeDue(at: time).map { row in
+            let (key, body) = (row.message.idempotencyKey[...], row.message.body[...])
+            let command = PublishCommand(room: row.room, idempotencyKey: key, body: body)
+            return Release(id: row.message.id, serial: row.serial, command: command)
+        }
+    }
+
+    /// The releases that were taken may never reach the log.
+    package mutating func forgetReleases() { schedule.putBack() }
+
+    package func scheduled(in room: RoomName, after place: SchedulePlace, limit: Int) -> SchedulePage {
+        schedule.page(of: room, after: place, limit: limit)
+    }
+}
+
+/// The command that publishes a scheduled message.
+package struct Release: Sendable {
+    let id: [UInt8]
+    let serial: UInt64
+    package let command: PublishCommand
+}
+
+extension Release {
+    func encode(into writer: inout ByteWriter) {
+        writer.writeBytes(id)
+        writer.writeVarint(serial)
+        writer.writeBytes(command.encoded())
+    }
+
+    /// `reader` reads `data`, of which the command's fields are slices.
+    init(from reader: inout ByteReader, of data: [UInt8]) throws(DecodeError) {
+        id = try reader.readBytes(limit: ScheduledMessage.idLimit, "schedule id")
+        serial = try reader.readVarint()
+        let count = try reader.readCount(limit: reader.remaining, "publish command")
+        let start = reader.position
+        command = try PublishCommand(decoding: try reader.readRaw(count: count), of: data[start..<(start + count)])
+    }
+}

@@ -1,0 +1,63 @@
+import Primitives
+
+/// A change of a stored room that is no publish. It travels to the log like one, and so takes effect once, whatever
+/// fails on the way. Since feature level 3.
+package enum RoomOrder: Equatable, Sendable {
+    /// Keeps a message until `message.due`, and for at least `delay` milliseconds of the log's time. It replaces one
+    /// with the same id. The outcome is `scheduled`.
+    case schedule(RoomName, ScheduledMessage, delay: UInt64)
+    /// Removes the scheduled message with this id. The outcome is `removed`.
+    case cancel(RoomName, id: [UInt8])
+    /// Removes all messages that the room has retained. Its epoch and offsets go on. The outcome is `removed`.
+    case clear(RoomName)
+
+    /// The first bytes, which neither a `PublishCommand` nor a `RoomPart` has.
+    private enum Tag: UInt8 {
+        case schedule = 0x81
+        case cancel = 0x82
+        case clear = 0x83
+    }
+
+    package var room: RoomName {
+        switch self {
+        case .schedule(let room, _, _), .cancel(let room, _), .clear(let room): room
+        }
+    }
+
+    /// Whether a command of a relay's stream is an order.
+    static func isEncoded(in command: UnsafeRawBufferPointer) -> Bool { command.first ?? 0 >= Tag.schedule.rawValue }
+
+    package func encoded() -> [UInt8] {
+        var writer = ByteWriter()
+        func begin(_ tag: Tag) {
+            writer.write(tag.rawValue)
+            writer.writeBytes(room.bytes)
+        }
+        switch self {
+        case .schedule(_, let message, let delay):
+            begin(.schedule)
+            writer.writeVarint(delay)
+            message.encode(into: &writer)
+        case .cancel(_, let id):
+            begin(.cancel)
+            writer.writeBytes(id)
+        case .clear: begin(.clear)
+        }
+        return writer.bytes
+    }
+
+    init(decoding raw: UnsafeRawBufferPointer) throws(DecodeError) {
+        var reader = ByteReader(raw)
+        let tag = try reader.readByte()
+        let room = RoomName(try reader.readBytes(limit: 1024, "room"))
+        switch Tag(rawValue: tag) {
+        case .schedule:
+            let delay = try reader.readVarint()
+            self = .schedule(room, try ScheduledMessage(from: &reader), delay: delay)
+        case .cancel: self = .cancel(room, id: try reader.readBytes(limit: ScheduledMessage.idLimit, "schedule id"))
+        case .clear: self = .clear(room)
+        case nil: throw .unknown(field: "order", value: UInt64(tag))
+        }
+        try reader.expectEnd()
+    }
+}

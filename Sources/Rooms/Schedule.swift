@@ -1,0 +1,146 @@
+import Primitives
+
+/// The messages of one partition that wait for their time. They are in memory and in snapshots, and not in the log: a
+/// reminder for next year must not keep a year of the log.
+package struct Schedule: Sendable {
+    /// The limit for all messages of a partition, each counted with `overhead`. It decides outcomes, so it may only
+    /// change with a feature level.
+    package static let bytesMax = 64 << 20
+    private static let overhead = 256
+
+    struct Row: Sendable {
+        var room: RoomName
+        var message: ScheduledMessage
+        /// Tells the message from one that replaces it.
+        var serial: UInt64
+
+        var place: SchedulePlace { SchedulePlace(due: message.due, serial: serial) }
+        fileprivate var weight: Int {
+            room.count + message.id.count + message.idempotencyKey.count + message.body.count + Schedule.overhead
+        }
+    }
+
+    /// By slot. Slots may differ between replicas, so nothing may depend on them.
+    private var rows: [Row?] = []
+    private var freeSlots: [Int] = []
+    private var slots: [RoomName: [[UInt8]: Int]] = [:]
+    /// By time. An owner takes messages out when it proposes to publish them.
+    private var queue = SlotQueue()
+    private var lastSerial: UInt64 = 0
+    private var bytes = 0
+
+    var count: Int { rows.count - freeSlots.count }
+    var isUnused: Bool { lastSerial == 0 }
+    /// The time of the first message that is not taken.
+    var nextDue: Timestamp? { queue.first?.key }
+
+    /// Adds a message, or replaces the one with its id. Returns false, and changes nothing, if there is no room for it.
+    mutating func add(_ message: ScheduledMessage, to room: RoomName) -> Bool {
+        let row = Row(room: room, message: message, serial: lastSerial + 1)
+        let replaced = slots[room]?[message.id].flatMap { rows[$0]?.weight } ?? 0
+        guard bytes - replaced + row.weight <= Schedule.bytesMax else { return false }
+        lastSerial += 1
+        _ = remove(message.id, from: room)
+        insert(row)
+        return true
+    }
+
+    private mutating func insert(_ row: Row) {
+        let slot = freeSlots.popLast() ?? rows.count
+        if slot == rows.count { rows.append(row) } else { rows[slot] = row }
+        slots[row.room, default: [:]][row.message.id] = slot
+        bytes += row.weight
+        enqueue(row, slot)
+    }
+
+    private mutating func enqueue(_ row: Row, _ slot: Int) {
+        queue.set(slot, to: row.message.due, rank: UInt32(truncatingIfNeeded: row.serial))
+    }
+
+    func serial(of id: [UInt8], in room: RoomName) -> UInt64? { slots[room]?[id].flatMap { rows[$0]?.serial } }
+
+    /// Returns the message if it was there.
+    mutating func remove(_ id: [UInt8], from room: RoomName) -> ScheduledMessage? {
+        guard let slot = slots[room]?.removeValue(forKey: id), let row = rows[slot].take() else { return nil }
+        if slots[room]?.isEmpty == true { slots[room] = nil }
+        queue.remove(slot)
+        freeSlots.append(slot)
+        bytes -= row.weight
+        if count == 0 { (rows, freeSlots, slots, queue) = ([], [], [:], SlotQueue()) }
+        return row.message
+    }
+
+    // MARK: For the owner
+
+    /// Returns the first message that is due. It stays in the schedule, but is not returned again.
+    mutating func takeDue(at time: Timestamp) -> Row? {
+        guard let first = queue.first, first.key <= time else { return nil }
+        queue.remove(first.slot)
+        return rows[first.slot]
+    }
+
+    /// Makes the messages that were taken due again.
+    mutating func putBack() {
+        guard queue.count < count else { return }
+        for slot in rows.indices where queue.key(of: slot) == nil {
+            if let row = rows[slot] { enqueue(row, slot) }
+        }
+    }
+
+    /// Looks at all messages of the room once, but sorts no more than twice `limit` at a time.
+    func page(of room: RoomName, after place: SchedulePlace, limit: Int) -> SchedulePage {
+        let all = slots[room] ?? [:]
+        let limit = min(max(limit, 1), SchedulePage.limitMax)
+        var first: [(place: SchedulePlace, slot: Int)] = []
+        var bound = SchedulePlace(due: .max, serial: .max)
+        var later = 0
+        func trim() {
+            first.sort { $0.place < $1.place }
+            first.removeLast(max(0, first.count - limit))
+        }
+        for slot in all.values {
+            guard let own = rows[slot]?.place, own > place else { continue }
+            later += 1
+            guard own < bound else { continue }
+            first.append((own, slot))
+            guard first.count == 2 * limit else { continue }
+            trim()
+            bound = first[limit - 1].place
+        }
+        trim()
+        var page = SchedulePage(total: UInt64(all.count), messages: [])
+        var size = 0
+        for (own, slot) in first where size < SchedulePage.bytesMax {
+            guard let row = rows[slot] else { continue }
+            size += row.weight
+            page.messages.append(row.message)
+            page.next = page.messages.count < later ? own : nil
+        }
+        return page
+    }
+
+    // MARK: Bytes
+
+    func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(lastSerial)
+        writer.writeVarint(UInt64(count))
+        for row in rows.compactMap({ $0 }).sorted(by: { $0.serial < $1.serial }) {
+            writer.writeVarint(row.serial)
+            writer.writeBytes(row.room.bytes)
+            row.message.encode(into: &writer)
+        }
+    }
+
+    init() {}
+
+    init(from reader: inout ByteReader) throws(DecodeError) {
+        lastSerial = try reader.readVarint()
+        for _ in 0..<(try reader.readCount(limit: reader.remaining, "scheduled messages")) {
+            let number = try reader.readVarint()
+            let room = RoomName(try reader.readBytes(limit: 1024, "room"))
+            let message = try ScheduledMessage(from: &reader)
+            guard number <= lastSerial, serial(of: message.id, in: room) == nil else { throw .malformed("schedule") }
+            insert(Row(room: room, message: message, serial: number))
+        }
+    }
+}

@@ -1,0 +1,148 @@
+import Access
+import ClientProtocol
+import Hubs
+import Primitives
+import Rooms
+
+/// Gives a consumer a message again that it has not acknowledged, and after the last attempt moves it to the
+/// namespace's dead-letter room. The session keeps no messages for this: it reads them from the room's history.
+extension CentrifugoSession {
+    /// Marks the numbers of these requests. The lower 32 bits tell them apart.
+    static let redeliveryMark: UInt64 = 1 << 34
+
+    var nextRedelivery: Instant { redeliveries.values.reduce(.distantFuture) { min($0, $1.due) } }
+
+    func change(redeliveryIn room: HubRoomID, _ change: (inout Redelivery) -> Void) {
+        guard var redelivery = redeliveries[room] else { return }
+        change(&redelivery)
+        redeliveries[room] = redelivery
+        edge.arm(connection, at: redelivery.due)
+    }
+
+    func beginRedelivery(_ membership: Membership, _ success: Hubs.SubscribeResult) {
+        guard membership.ackWindow != nil, var rules = edge.namespaces.redelivery(membership.namespace) else { return }
+        // A dead letter that fails must not come back as a new one, for ever.
+        if RoomName(rules.deadLetterRoom) == membership.name { rules.deadLetterRoom = [] }
+        redeliveries[success.room] = Redelivery(rules, after: success.offset)
+        guard let last = success.publications.last else { return }
+        change(redeliveryIn: success.room) { $0.hand(upTo: last.offset, at: edge.now) }
+    }
+
+    /// Reads the messages that are overdue.
+    func redeliver() {
+        for membership in memberships {
+            let room = membership.room
+            guard let redelivery = redeliveries[room], redelivery.due <= edge.now else { continue }
+            // The message may not even have left this node.
+            guard !isBehind, let epoch = edge.rooms[room]?.epoch else {
+                change(redeliveryIn: room) { $0.postpone(at: edge.now) }
+                continue
+            }
+            let since = Position(epoch: epoch, offset: redelivery.settled)
+            edge.broker.history(ask(about: room), room: membership.name, since: since, limit: 1, reverse: false)
+        }
+    }
+
+    private func ask(about room: HubRoomID) -> RequestToken {
+        let number = CentrifugoSession.redeliveryMark | edge.nextRequestNumber()
+        change(redeliveryIn: room) { $0.ask(number) }
+        asked()
+        return RequestToken(session: id, command: number)
+    }
+
+    /// Nil if the consumer has acknowledged the message or left the room in the meantime.
+    private func membership(waitingFor number: UInt64) -> Membership? {
+        memberships.first { redeliveries[$0.room]?.request == number }
+    }
+
+    func overdueMessageWasRead(_ number: UInt64, _ result: Result<Hubs.HistoryResult, RequestError>) {
+        guard let membership = membership(waitingFor: number), let known = redeliveries[membership.room] else { return }
+        let room = membership.room
+        guard case .success(let page) = result, page.epoch == edge.rooms[room]?.epoch else {
+            return change(redeliveryIn: room) { $0.postpone(at: edge.now) }
+        }
+        // What retention has removed or what has expired cannot come again, and must not keep the window closed.
+        let publication = page.publications.first
+        let gone = min(known.handed, publication.map { $0.offset - ($0.isStale(at: edge.wall) ? 0 : 1) } ?? .max)
+        guard let publication, gone <= known.settled else { return giveUp(upTo: gone, membership) }
+        guard !known.isExhausted else { return bury(publication, page.epoch, membership, known) }
+        change(redeliveryIn: room) { $0.repeated(at: edge.now) }
+        var again = edge.outgoing(publication, epoch: page.epoch)
+        again.attempt = UInt64(known.attempts + 1)
+        edge.metrics.redeliveries += 1
+        send { PushEncoder.appendPublication(channel: membership.name.bytes, again, as: format, to: &$0) }
+    }
+
+    private func bury(_ publication: Publication, _ epoch: UInt64, _ membership: Membership, _ known: Redelivery) {
+        let user = identity.isAuthenticated ? identity.user : []
+        let letter = DeadLetter(
+            room: membership.name.bytes,
+            consumer: membership.cursor[...],
+            user: user[...],
+            attempts: UInt64(known.attempts),
+            reason: known.complaint?[...],
+            publication: edge.outgoing(publication, epoch: epoch)
+        )
+        // The key is the same at any node, so that a repeat after a timeout or a reconnect writes no second letter.
+        let consumer = membership.cursor.isEmpty ? clientID : ConsumerName.make(membership.cursor, of: user)
+        let digest = (Array(membership.name.bytes) + [0] + consumer).reduce(epoch) { SplitMix64.mix($0 &+ UInt64($1)) }
+        edge.broker.publish(
+            ask(about: membership.room),
+            room: RoomName(known.rules.deadLetterRoom),
+            body: MessageBody(payload: letter.json[...]).encoded()[...],
+            producer: nil,
+            idempotencyKey: Array("dead-\(String(digest, radix: 16))-\(publication.offset)".utf8)[...]
+        )
+    }
+
+    /// The consumer goes on only when the letter is stored.
+    func deadLetterWasPublished(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {
+        guard let membership = membership(waitingFor: number), let known = redeliveries[membership.room] else { return }
+        if case .failure(let error) = result {
+            edge.note(.rooms, "no dead letter was written: \(error.clientError.message)", client: name)
+            return change(redeliveryIn: membership.room) { $0.postpone(at: edge.now) }
+        }
+        edge.metrics.deadLetters += 1
+        giveUp(upTo: known.settled + 1, membership)
+    }
+
+    /// Acknowledges in the consumer's place, and tells it.
+    private func giveUp(upTo offset: UInt64, _ membership: Membership) {
+        let position = Position(epoch: edge.rooms[membership.room]?.epoch ?? 0, offset: offset)
+        do throws(RequestError) {
+            try settle(membership.name, position)
+            send { PushEncoder.appendGivenUp(channel: membership.name.bytes, offset: offset, as: format, to: &$0) }
+        } catch {
+            // The connection's queue was full, and the room will be read again from an earlier offset.
+            change(redeliveryIn: membership.room) { $0.postpone(at: edge.now) }
+        }
+    }
+
+    /// Acknowledges everything up to the position.
+    func settle(_ room: RoomName, _ position: Position) throws(RequestError) {
+        try edge.broker.acknowledge(id, room: room, position: position)
+        edge.calledBroker()
+        guard !redeliveries.isEmpty, let membership = memberships.first(where: { $0.name == room }) else { return }
+        change(redeliveryIn: membership.room) { $0.settle(upTo: position.offset, at: edge.now) }
+    }
+
+    /// The command `nack`: the message at the position has failed, and all before it are processed.
+    func refuse(_ id: UInt32, _ room: RoomName, _ position: StreamPosition, because reason: ArraySlice<UInt8>) {
+        guard let membership = memberships.first(where: { $0.name == room }), membership.ackWindow != nil else {
+            return reply(id, RequestError.notSubscribed.clientError)
+        }
+        guard let known = redeliveries[membership.room] else {
+            return reply(id, ClientError(code: 108, message: "nothing comes again: the namespace needs ack_timeout"))
+        }
+        do throws(RequestError) {
+            guard case .epoch(let epoch) = position.epoch, position.offset > known.settled,
+                position.offset <= known.handed
+            else { throw .badPosition }
+            try settle(room, Position(epoch: epoch, offset: position.offset - 1))
+            change(redeliveryIn: membership.room) { $0.refuse(because: Array(reason), at: edge.now) }
+            send { ReplyEncoder.appendRefusal(id: id, as: format, to: &$0) }
+        } catch {
+            reply(id, error.clientError)
+        }
+    }
+}

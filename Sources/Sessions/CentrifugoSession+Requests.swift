@@ -1,0 +1,61 @@
+import Access
+import ClientProtocol
+import Hubs
+import Primitives
+import Rooms
+
+/// The commands `publish`, `history` and `ack`.
+extension CentrifugoSession {
+    /// Marks the request number of a publish that has come as an `rpc` command, besides the id of the command.
+    static let callMark: UInt64 = 1 << 35
+
+    func publish(_ id: UInt32, _ request: PublishRequest, isCall: Bool = false) {
+        guard request.unsupported.isEmpty else {
+            return reply(id, PublishRequest.refusal(of: request.unsupported.map(\.description)))
+        }
+        let room = RoomName(request.channel)
+        if let refusal = publishRefusal(of: room, bytes: request.data.count) { return reply(id, refusal) }
+        edge.broker.publish(
+            RequestToken(session: self.id, command: UInt64(id) | (isCall ? CentrifugoSession.callMark : 0)),
+            room: room,
+            body: request.encodedBody(from: sender(in: room)),
+            producer: request.producerStamp,
+            idempotencyKey: request.idempotencyKey
+        )
+        asked()
+    }
+
+    private func sender(in room: RoomName) -> MessageBody.Sender? {
+        guard edge.namesSenders, identity.isAuthenticated, !identity.user.isEmpty else { return nil }
+        var sender = MessageBody.Sender(user: identity.user[...], client: clientID[...], info: identity.info[...])
+        if hasRoomInfo, edge.describesSenders, let membership = memberships.first(where: { $0.name == room }) {
+            sender.roomInfo = membership.details.info[...]
+        }
+        return sender
+    }
+
+    /// A token for a subscription is also good for the room's history and for acknowledgements.
+    private func readRefusal(of room: RoomName) -> ClientError? {
+        if memberships.contains(where: { $0.hasToken && $0.name == room }) { return nil }
+        return edge.readRefusal(of: room, by: identity)
+    }
+
+    func history(_ id: UInt32, _ request: HistoryRequest) {
+        let token = RequestToken(session: self.id, command: UInt64(id))
+        if let refusal = readRefusal(of: RoomName(request.channel)) ?? edge.read(request, by: identity, token) {
+            return reply(id, refusal)
+        }
+        asked()
+    }
+
+    func acknowledge(_ id: UInt32, _ room: RoomName, _ position: StreamPosition) {
+        if let refusal = readRefusal(of: room) { return reply(id, refusal) }
+        guard case .epoch(let epoch) = position.epoch else { return reply(id, RequestError.badPosition.clientError) }
+        do throws(RequestError) {
+            try settle(room, Position(epoch: epoch, offset: position.offset))
+            send { ReplyEncoder.appendAcknowledge(id: id, offset: position.offset, as: format, to: &$0) }
+        } catch {
+            reply(id, error.clientError)
+        }
+    }
+}

@@ -1,0 +1,119 @@
+import Access
+import ClientProtocol
+import Hubs
+import Primitives
+import Rooms
+
+/// Passes calls about connections to the client edges of all nodes. Confined to the thread of the edge that asks.
+package protocol SessionFinder: AnyObject {
+    /// `done` is called once, later.
+    func ask(_ call: SessionCall, _ done: @escaping (Result<SessionReport, ClientError>) -> Void)
+}
+
+/// What one edge answers to a `SessionCall`.
+package struct EdgeAnswer: Sendable {
+    package var report = SessionReport()
+    /// For `info`. A user or a room may be on several shards, and counts once for the node.
+    package var users: Set<[UInt8]> = []
+    package var rooms: Set<RoomName> = []
+    package var subscriptions = 0
+    /// For `subscribe`: the sessions that may still wait for the room's owner.
+    package var joining: [SessionID] = []
+}
+
+/// Carries out calls about this edge's connections.
+///
+/// Each call looks at all sessions. An index by user would make that quicker, but every idle connection would pay for
+/// it in memory, whether or not a backend ever asks.
+extension ClientEdge {
+    package func carryOut(_ call: SessionCall) -> EdgeAnswer {
+        readClocks()
+        defer { finishInput() }
+        let chosen = sessions { $0.matches(call.filter) }
+        var answer = EdgeAnswer()
+        answer.report.matched = chosen.count
+        switch call.action {
+        case .subscribe(let subscription):
+            answer.joining = chosen.filter { $0.receive(subscription) }.map(\.id)
+            answer.report.matched = answer.joining.count
+        case .unsubscribe(let channel): answer.report.matched = chosen.count { $0.dismiss(from: RoomName(channel)) }
+        case .disconnect(let disconnect): for session in chosen { session.close(disconnect) }
+        case .refresh(let end): for session in chosen { session.moveTokenEnd(to: end) }
+        case .list(let order, let limit):
+            let first = chosen.map { (key: key(of: $0), session: $0) }.sorted { order.precedes($0.key, $1.key) }
+            answer.report.list(first.prefix(limit).lazy.map { self.record(of: $0.session) })
+        case .channels(let pattern):
+            let glob = pattern.isEmpty ? nil : Glob(Array(pattern))
+            for (room, count) in connectionsByRoom(chosen) where glob?.matches(room.bytes) ?? true {
+                answer.report.count(count, in: Array(room.bytes))
+            }
+        case .info:
+            let counts = connectionsByRoom(chosen)
+            answer.users = Set(chosen.map(\.identity.user)).subtracting([[]])
+            answer.rooms = Set(counts.keys)
+            answer.subscriptions = counts.values.reduce(0, +)
+        }
+        return answer
+    }
+
+    /// Returns those of the sessions that still wait for their subscription to the room.
+    package func stillJoining(_ ids: [SessionID], _ room: RoomName) -> [SessionID] {
+        ids.filter { session($0)?.memberships.contains { $0.name == room && $0.pending != nil } ?? false }
+    }
+
+    private func connectionsByRoom(_ sessions: [ClientSession]) -> [RoomName: Int] {
+        var counts: [RoomName: Int] = [:]
+        for session in sessions {
+            for membership in session.memberships where membership.pending == nil {
+                counts[membership.name, default: 0] += 1
+            }
+        }
+        return counts
+    }
+
+    private func key(of session: ClientSession) -> ConnectionOrder.Key {
+        let age = (now - session.connection.acceptedAt).nanoseconds
+        return .init(age: age, lag: session.lag, rooms: session.memberships.count, user: session.identity.user)
+    }
+
+    private func record(of session: ClientSession) -> ConnectionRecord {
+        func time(_ instant: Instant) -> Timestamp { wall - min(wall, (now - instant).milliseconds) }
+        var record = ConnectionRecord()
+        record.client = session.connectionID
+        record.user = session.identity.user
+        record.node = configuration.nodeName
+        record.address = session.identity.address
+        record.dialect = session.form.inflated == .plain ? "plain" : session.format == .json ? "json" : "protobuf"
+        record.info = session.identity.info
+        record.roles = session.identity.roles
+        record.rooms = session.memberships.map { Array($0.name.bytes) }
+        record.since = time(session.connection.acceptedAt)
+        record.lastHeard = time(session.connection.lastHeard)
+        record.lag = session.lag
+        return record
+    }
+}
+
+extension ClientSession {
+    /// The bytes that wait for the client, in its queue and in the connection's buffer.
+    fileprivate var lag: Int { waitingBytes + connection.stream.queuedBytes }
+
+    fileprivate func matches(_ filter: SessionFilter) -> Bool {
+        guard filter.user.isEmpty || identity.user.elementsEqual(filter.user),
+            filter.address.isEmpty || identity.address == filter.address,
+            filter.room.isEmpty || memberships.contains(where: { $0.name == RoomName(filter.room) })
+        else { return false }
+        guard !filter.client.isEmpty || !filter.spared.isEmpty else { return true }
+        let own = connectionID
+        return (filter.client.isEmpty || own.elementsEqual(filter.client)) && !filter.spared.contains(own)
+    }
+
+    /// The membership for a backend's subscription. The backend's word counts as a token for the room that never ends.
+    func membership(by subscription: ServerSubscription, for number: UInt64) -> Membership {
+        var given = membership(RoomName(subscription.request.channel), for: number, isServerSide: true)
+        given.hasToken = true
+        if !subscription.info.isEmpty { given.details.info = Array(subscription.info) }
+        if !subscription.data.isEmpty { given.details.data = Array(subscription.data) }
+        return given
+    }
+}

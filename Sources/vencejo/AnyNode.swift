@@ -1,0 +1,43 @@
+import Admin
+import ArgumentParser
+import ClusterConfiguration
+import Primitives
+
+/// Sends requests that concern the whole cluster to any node that answers.
+enum AnyNode {
+    /// Returns the body of the answer. If there is none, prints the reason and exits.
+    static func send(_ method: String, _ path: String, _ options: ConfigurationOptions) async throws -> [UInt8] {
+        let cluster = await ClusterAdmin.open(try options.load())
+        var failures: [String] = []
+        for door in cluster.doors {
+            do {
+                return try await door.client.body(of: method, path, timeout: .seconds(12))
+            } catch let refusal as AdminClient.Refusal where !refusal.mayAskOthers {
+                Output.error("vencejo: \(refusal)")
+                throw ExitCode.failure
+            } catch {
+                failures.append("\(door.name): \(AdminClient.explain(error))")
+            }
+        }
+        if cluster.doors.isEmpty { failures = await cluster.survey().map { "\($0.node.id): \($0.reason)" } }
+        Output.error("vencejo: no node can do it: \(failures.joined(separator: "; "))")
+        if cluster.doors.isEmpty, let advice = ClusterAdmin.advice(cluster.configuration, failures) {
+            Output.error(advice)
+        }
+        throw ExitCode.failure
+    }
+
+    static func post(_ path: String, _ options: ConfigurationOptions) async throws -> [UInt8] {
+        try await send("POST", path, options)
+    }
+
+    /// Returns the text as the value of a parameter in an address.
+    static func escaped(_ text: String) -> String {
+        text.utf8.map { byte in
+            let character = Character(UnicodeScalar(byte))
+            if character.isASCII, character.isLetter || character.isNumber { return String(character) }
+            let digits = String(byte, radix: 16)
+            return "%" + (digits.utf8.count < 2 ? "0" : "") + digits
+        }.joined()
+    }
+}

@@ -1,0 +1,122 @@
+import Admin
+import ArgumentParser
+import ClientProtocol
+import EventLoops
+import Primitives
+
+/// `vencejo clients`.
+struct ClientsCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "clients",
+        abstract: "List the WebSocket clients of all nodes, or disconnect some.",
+        discussion: """
+            LAG is the number of bytes that wait for the client. A client that is disconnected can come back; to keep \
+            a user out, see `vencejo revoke`. Exit code 1 if a node has not answered.
+            """
+    )
+
+    @Option(help: "Only the connections of this user.")
+    var user: String?
+    @Option(help: "Only the connections in this room.")
+    var room: String?
+    @Option(help: "Only the connections from this IP address.")
+    var address: String?
+    @Option(help: "Only the connection with this id.")
+    var client: String?
+
+    @Option(help: "Which come first: the oldest, the slowest, those in the most rooms, or by user.")
+    var sort = ConnectionOrder.age
+    @Option(help: "The most connections to list, up to \(SessionCall.listLimit).")
+    var limit = 100
+
+    @Flag(help: "Disconnect them instead of listing them.")
+    var disconnect = false
+    @Option(help: "What the disconnected clients are told.")
+    var reason: String?
+    @Flag(help: "Tell SDKs to connect again. Otherwise they stay away until the application connects.")
+    var reconnect = false
+
+    @Flag(name: .long, help: "Print the answer of the server API, as JSON.")
+    var json = false
+
+    @OptionGroup var configurationOptions: ConfigurationOptions
+
+    private var filters: [(String, String?)] {
+        [("user", user), ("room", room), ("address", address), ("client", client)]
+    }
+
+    func validate() throws {
+        guard (1...SessionCall.listLimit).contains(limit) else {
+            throw ValidationError("--limit is 1 to \(SessionCall.listLimit)")
+        }
+        if let empty = filters.first(where: { $0.1 == "" }) { throw ValidationError("--\(empty.0) is empty") }
+        guard disconnect || reason == nil && !reconnect else {
+            throw ValidationError("--reason and --reconnect need --disconnect")
+        }
+        guard !disconnect || filters.contains(where: { $0.1 != nil }) else {
+            throw ValidationError("whom? --disconnect needs --user, --room, --address or --client")
+        }
+    }
+
+    func run() async throws {
+        let farewell = reconnect ? Disconnect.forceReconnect : .forceDisconnect
+        let more: [(String, String?)] =
+            disconnect
+            ? [("code", "\(farewell.code)"), ("reason", reason ?? farewell.reason)]
+            : [("sort", sort.rawValue), ("limit", "\(limit)")]
+        let query = (filters + more).compactMap { name, value in value.map { "\(name)=\(AnyNode.escaped($0))" } }
+        let path = (disconnect ? "/disconnect?" : "/clients?") + query.joined(separator: "&")
+        let body = try await AnyNode.send(disconnect ? "POST" : "GET", path, configurationOptions)
+        let list = try ClientList(json: body)
+        if json {
+            Output.line(String(decoding: body, as: UTF8.self))
+        } else if let count = list.disconnected {
+            Output.line(count == 1 ? "1 connection was closed" : "\(count) connections were closed")
+        } else {
+            for line in ClientsCommand.table(list, by: sort, at: WallClock.now()) { Output.line(line) }
+        }
+        guard let unreached = list.unreached else { return }
+        Output.error("vencejo: without the clients of \(unreached.joined(separator: ", ")), which did not answer")
+        throw ExitCode.failure
+    }
+
+    static func table(_ list: ClientList, by order: ConnectionOrder, at now: Timestamp) -> [String] {
+        let all = (list.connections ?? [:]).map { id, connection in
+            let (age, user) = (Timestamp.max - connection.since, Array(connection.user.utf8))
+            let key = ConnectionOrder.Key(age: age, lag: connection.lag, rooms: connection.rooms.count, user: user)
+            return (id: id, connection: connection, key: key)
+        }
+        guard !all.isEmpty else { return ["no connections"] }
+        let rows = all.sorted { order.precedes($0.key, $1.key) }.map { id, connection, _ -> [String] in
+            let rooms = connection.rooms
+            let named = rooms.prefix(4).joined(separator: " ") + (rooms.count > 4 ? " and \(rooms.count - 4) more" : "")
+            return [
+                id, connection.node, connection.user.isEmpty ? "-" : harmless(connection.user),
+                harmless(connection.address), age((now - min(now, connection.since)) / 1000), "\(connection.lag)",
+                harmless(named),
+            ]
+        }
+        let lines = TextTable.format(
+            [["CLIENT", "NODE", "USER", "ADDRESS", "AGE", "LAG", "ROOMS"]] + rows,
+            right: [4, 5]
+        )
+        let total = list.total ?? 0
+        return lines + (total > rows.count ? ["\(rows.count) of \(total) connections; --limit shows more"] : [])
+    }
+
+    private static func age(_ seconds: UInt64) -> String {
+        switch seconds {
+        case ..<120: "\(seconds)s"
+        case ..<7200: "\(seconds / 60)m"
+        case ..<172_800: "\(seconds / 3600)h"
+        default: "\(seconds / 86_400)d"
+        }
+    }
+
+    /// Clients choose these texts, and a terminal would obey control characters in them.
+    private static func harmless(_ text: String) -> String {
+        text.unicodeScalars.map { $0.properties.generalCategory == .control ? "?" : String($0) }.joined()
+    }
+}
+
+extension ConnectionOrder: ExpressibleByArgument {}

@@ -1,0 +1,51 @@
+import Broker
+import Hubs
+import OwnThread
+import Primitives
+import Rooms
+import Testing
+
+@Suite(.ownThread(nice: 5)) struct ScheduleTests {
+    private func order(_ text: String, in room: String = "later", after delay: UInt64) -> RoomOrder {
+        let body = MessageBody(payload: Array(text.utf8)[...]).encoded()
+        return .schedule(RoomName(room), ScheduledMessage(id: Array(text.utf8), due: 0, body: body), delay: delay)
+    }
+
+    @Test(
+        "a message reaches subscribers at its time, once, also if its owner is cut off or dies",
+        arguments: [0, 1, 2]
+    )
+    func failover(_ fault: Int) throws {
+        let cluster = try MiniCluster()
+        cluster.tell([1: 3, 2: 3, 3: 3])
+        cluster.run(milliseconds: 2000)
+        let owner = try #require(cluster.owner(of: "later"))
+        let client = MiniClient(cluster, on: owner % 3 + 1)
+        client.subscribe("later")
+        client.order(order("x", after: 500))
+        cluster.run(milliseconds: 480)
+        MiniClient.deliver(cluster, [client])
+        #expect(client.received["later", default: []].isEmpty)
+        if fault == 1 { cluster.blackhole(owner) }
+        if fault == 2 { cluster.kill(owner) }
+        cluster.run(milliseconds: fault == 0 ? 50 : 2000)
+        MiniClient.deliver(cluster, [client])
+        #expect(client.received["later"]?.map(\.text) == ["x"])
+        if fault == 1 { cluster.heal() }
+        cluster.run(milliseconds: 5000)
+        MiniClient.deliver(cluster, [client])
+        #expect(client.received["later"]?.count == 1)
+    }
+
+    @Test("while a node has an older program, orders are refused and never reach its log")
+    func oldPrograms() throws {
+        let cluster = try MiniCluster()
+        cluster.tell([1: 3, 2: 2, 3: 3])
+        cluster.run(milliseconds: 2000)
+        let client = MiniClient(cluster, on: 1)
+        let commands = [client.order(order("x", after: 0)), client.order(.clear(RoomName("later")))]
+        cluster.run(milliseconds: 100)
+        MiniClient.deliver(cluster, [client])
+        #expect(commands.map { client.published[$0] } == [.failure(.noOrders), .failure(.noOrders)])
+    }
+}
