@@ -248,7 +248,8 @@ final class RoomOwner: Owner {
     /// Proposes the scheduled messages that are due, unless earlier entries still wait for Raft.
     private func releaseDue() {
         guard let due = withState({ $0.nextRelease }), !hasQueued, context.settings.releasesScheduled else { return }
-        let time = timeOfEntry()
+        // An entry that is being gathered has its time already, and no message may get one before its own.
+        let time = batch?.timestamp ?? timeOfEntry()
         guard due <= time else { return }
         var (count, bytes) = (0, 0)
         while count < RoomOwner.releases.count, bytes < RoomOwner.releases.bytes,

@@ -19,7 +19,7 @@ package final class BackendProcedures: RemoteProcedures {
 
     /// - Parameter apiKey: shows the backend that the user's name comes from a node. Empty: there is none.
     package init(_ url: HTTPURL, apiKey: String, on shard: Shard) throws(OpenSSLError) {
-        client = try HTTPClient(url, on: shard)
+        client = try HTTPClient(url, on: shard, repeats: false)
         headers = [("Content-Type", "application/json")] + (apiKey.isEmpty ? [] : [("X-API-Key", apiKey)])
     }
 

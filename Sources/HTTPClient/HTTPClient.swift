@@ -32,6 +32,7 @@ package final class HTTPClient: @unchecked Sendable {
 
     package let shard: Shard
     private let url: HTTPURL
+    let repeats: Bool
     /// Nil for `http://`.
     private let tls: TLSContext?
     private var waiting: Deque<HTTPRequestUnderWay> = []
@@ -42,7 +43,11 @@ package final class HTTPClient: @unchecked Sendable {
     private var secured: HTTPClient?
 
     /// Trusts the authorities of the system. Throws if they cannot be read.
-    package init(_ url: HTTPURL, on shard: Shard) throws(OpenSSLError) {
+    ///
+    /// - Parameter repeats: a request is sent again if a kept connection closes without an answer. The server has
+    ///   usually closed it for being idle, but it may also have died after doing the work.
+    package init(_ url: HTTPURL, on shard: Shard, repeats: Bool = true) throws(OpenSSLError) {
+        self.repeats = repeats
         self.url = url
         self.shard = shard
         tls = url.isSecure ? try TLSContext() : nil
@@ -78,7 +83,7 @@ package final class HTTPClient: @unchecked Sendable {
         else { return nil }
         if next.isSecure == url.isSecure, next.port == url.port { return (self, next.target) }
         guard next.isSecure, !url.isSecure else { return nil }
-        if secured?.url.port != next.port { secured = try? HTTPClient(next, on: shard) }
+        if secured?.url.port != next.port { secured = try? HTTPClient(next, on: shard, repeats: repeats) }
         return secured.map { ($0, next.target) }
     }
 

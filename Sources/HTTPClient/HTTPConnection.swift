@@ -150,7 +150,7 @@ final class HTTPConnection: ByteStreamHandler, @unchecked Sendable {
         try? read(atEnd: true)
         let unanswered = request
         request = nil
-        let mayRepeat = isUsed && head == nil && input.isEmpty && unanswered?.isOver == false
+        let mayRepeat = client.repeats && isUsed && head == nil && input.isEmpty && unanswered?.isOver == false
         if !mayRepeat {
             unanswered?.end(.failure(HTTPClient.Failure("\(client.name) has closed the connection without an answer")))
         }

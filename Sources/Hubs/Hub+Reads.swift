@@ -109,7 +109,7 @@ extension Hub {
             linearizable: true
         )
         if limit > 0, !reverse {
-            request.from = (since?.offset ?? 0) + 1
+            request.from = (since?.boundedOffset ?? 0) + 1
             request.epoch = since?.epoch ?? 0
             request.limit = UInt32(limit)
         }

@@ -161,7 +161,7 @@ extension Hub {
         } else if let wanted = options.recover {
             let hasMissedNothing = state.former.contains { $0.epoch == wanted.epoch && wanted.offset <= $0.end }
             if wanted.epoch == 0 || wanted.epoch == state.epoch || hasMissedNothing {
-                start = Start(offset: wanted.offset, wasRecovering: true)
+                start = Start(offset: wanted.boundedOffset, wasRecovering: true)
             } else {
                 start = .anew
             }

@@ -30,6 +30,8 @@ package final class Hub {
     /// Subscriptions whose consumers' positions are not stored yet. They are looked at on each tick.
     var storing: [StoringCursor] = []
     private var lastToken: UInt64 = 0
+    /// Sessions whose connections have ended, and that leave their many rooms a few at each tick.
+    private var closing: [SessionID] = []
     /// See `beginTurn`.
     private(set) var turn: UInt64 = 1
     /// Subscriptions that begin in the next turn.
@@ -87,6 +89,7 @@ package final class Hub {
 
     /// Fails subscriptions that have waited too long for an owner, and repeats failed reads. Call it about every 10 ms.
     package func tick() {
+        if let session = closing.first, windUp(session) { closing.removeFirst() }
         tellCounts()
         if !renewals.isEmpty, renewalsEnd <= now { renewals.removeAll() }
         for (token, pattern) in patterns.takeOverdue(at: now) { directives.append(.patternSubscribed(token, pattern)) }
@@ -143,9 +146,17 @@ package final class Hub {
     package func openSession() -> SessionID? { table.open(limit: settings.maxSessions) }
 
     package func closeSession(_ session: SessionID) {
-        guard table.isOpen(session) else { return }
-        for room in table.rooms(of: session.slot) { remove(session.slot, room) }
+        guard table.isOpen(session), !closing.contains(session) else { return }
+        if !windUp(session) { closing.append(session) }
+    }
+
+    /// Takes the session out of some of its rooms, and returns whether it is closed. A Redis client may be in 100,000,
+    /// and leaving them all in one turn would take so long that other nodes suspect this one.
+    private func windUp(_ session: SessionID) -> Bool {
+        for room in table.rooms(of: session.slot, atMost: 512) { remove(session.slot, room) }
+        guard table.subscriptionCount(of: session.slot) == 0 else { return false }
         table.close(session)
+        return true
     }
 
     package var sessionCount: Int { table.openSessions }
@@ -200,9 +211,15 @@ package final class Hub {
 
     /// Answered by `.published`.
     package func order(_ token: RequestToken, _ order: RoomOrder) {
-        if let refusal = orderRefusal(order.room) { return directives.append(.published(token, .failure(refusal))) }
+        func refuse(_ error: RequestError) { directives.append(.published(token, .failure(error))) }
+        guard takesOrders else { return refuse(.noOrders) }
         var order = order
-        if case .schedule(let room, var message, let delay) = order {
+        switch order {
+        // The room may have been a stored one when the message was scheduled.
+        case .cancel: break
+        case .clear(let room): guard stores(room) else { return refuse(.notStored) }
+        case .schedule(let room, var message, let delay):
+            guard stores(room) else { return refuse(.notStored) }
             message.body = Array(stamped(message.body[...], policy(for: room)))
             order = .schedule(room, message, delay: delay)
         }
@@ -211,13 +228,11 @@ package final class Hub {
 
     /// Asks for a page of the room's scheduled messages. Answered by `.channels`.
     package func scheduled(_ token: RequestToken, room: RoomName, after place: SchedulePlace, limit: Int) {
-        if let refusal = orderRefusal(room) { return directives.append(.channels(token, .failure(refusal))) }
+        guard takesOrders else { return directives.append(.channels(token, .failure(.noOrders))) }
         channels(token, query: .scheduled(room.compacted(), after: place, limit: min(limit, SchedulePage.limitMax)))
     }
 
-    private func orderRefusal(_ room: RoomName) -> RequestError? {
-        !stores(room) ? .notStored : mayOrder && detour == nil ? nil : .noOrders
-    }
+    private var takesOrders: Bool { mayOrder && detour == nil }
 
     /// Sends a command to the log of the room's partition.
     private func send(_ command: [UInt8], to room: RoomName, _ token: RequestToken, isCounted: Bool = false) {

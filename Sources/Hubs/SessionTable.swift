@@ -171,7 +171,9 @@ struct SessionTable {
 
     func session(_ slot: UInt32) -> SessionID { SessionID(slot: slot, generation: sessions[Int(slot)].generation) }
 
-    func rooms(of slot: UInt32) -> [HubRoomID] { sessions[Int(slot)].subscriptions.map(\.room) }
+    func rooms(of slot: UInt32, atMost count: Int) -> [HubRoomID] {
+        sessions[Int(slot)].subscriptions.prefix(count).map(\.room)
+    }
 
     func subscriptionCount(of slot: UInt32) -> Int { sessions[Int(slot)].subscriptions.count }
 

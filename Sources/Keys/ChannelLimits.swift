@@ -59,12 +59,11 @@ package struct ChannelLimits: Sendable {
 }
 
 extension Keyspace {
-    /// Runs the command behind the limits, which apply to what its script publishes.
+    /// Runs the command behind the limits. They apply to what scripts publish until the end of the unit, so that a
+    /// pipeline of scripts carries them once.
     mutating func runSized(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         guard call.count > 2 else { throw .syntax }
-        let engine = scriptEngine()
-        engine.channelLimits = call[1]
-        defer { engine.channelLimits = [] }
+        scriptEngine().channelLimits = call[1]
         var inner = call
         inner.arguments = Array(call.arguments.dropFirst(2))
         execute(inner, &reply)

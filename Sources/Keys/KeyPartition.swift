@@ -300,6 +300,7 @@ package struct KeyPartition: Sendable {
         swap(&call.arguments, &arguments)
         defer {
             if !keyspace.notes.isEmpty { keyspace.notes = [] }
+            keyspace.engine?.channelLimits = []
             if call.count <= 64 { swap(&call.arguments, &arguments) }
             if reply.bytes.capacity <= KeyPartition.replyMemoryMax {
                 reply.bytes.removeAll(keepingCapacity: true)

@@ -6,6 +6,7 @@ export class Outbox {
   #storage;
   #prefix;
   #limit;
+  #maxBytes;
   #onRefused;
   #waiting = new Map();
   #lastTime = 0;
@@ -20,21 +21,25 @@ export class Outbox {
    *   opens the outbox next sends its messages.
    * @param options.storage where messages are kept; `localStorage` by default.
    * @param options.limit the most messages that may wait.
+   * @param options.maxBytes the server's `limits.max_size`. It closes a connection that sends more at once, so a larger
+   *   message would block the outbox for ever.
    * @param options.onRefused is called with the message and the error if the server refuses a message for good.
    */
-  constructor(client, { name, storage = globalThis.localStorage, limit = 1000, onRefused = () => {} } = {}) {
+  constructor(client, options = {}) {
+    const { name, storage = globalThis.localStorage, limit = 1000, maxBytes = 65536, onRefused = () => {} } = options;
     if (!name) throw new TypeError("an outbox needs a name, such as the user's");
     this.#client = client;
     this.#storage = storage;
     this.#prefix = `vencejo-outbox/${encodeURIComponent(name)}/`;
     this.#limit = limit;
+    this.#maxBytes = maxBytes;
     this.#onRefused = onRefused;
     client.on("connected", this.#wake);
     this.#send();
   }
 
   /**
-   * Stores a message, and returns a promise of its position in the room. Throws if the outbox or the storage is full.
+   * Stores a message, and returns a promise of its position in the room. Throws if it does not fit.
    * The promise stays open if the page is closed first; the next page with this outbox sends the message then.
    */
   publish(channel, data) {
@@ -47,7 +52,10 @@ export class Outbox {
     const id = Array.from(crypto.getRandomValues(new Uint32Array(4)), (part) => part.toString(36)).join("-");
     // One item for each message, so that two tabs never overwrite each other's.
     const key = `${this.#prefix}${String(this.#lastTime).padStart(15, "0")}/${id}`;
-    this.#storage.setItem(key, JSON.stringify({ channel, data, idempotency_key: id, tags: { outbox_id: id } }));
+    const text = JSON.stringify({ channel, data, idempotency_key: id, tags: { outbox_id: id } });
+    // The command around the message takes less than 100 bytes.
+    if (new TextEncoder().encode(text).length + 100 > this.#maxBytes) throw new RangeError("the message is too large");
+    this.#storage.setItem(key, text);
     const sent = new Promise((resolve, reject) => this.#waiting.set(key, { resolve, reject }));
     // A page that relies on `onRefused` need not look at the promise.
     sent.catch(() => {});
@@ -111,8 +119,9 @@ export class Outbox {
       const reply = message ? await this.#client.rpc("vencejo.publish", message) : {};
       this.#finish(key)?.resolve(reply.data);
     } catch (error) {
-      // Codes below 100 are the SDK's own: a timeout, or a connection that has closed.
-      if (error.temporary || !(error.code > 100)) return false;
+      // Codes below 100 are the SDK's own: a timeout, or a connection that has closed. With 108, the node's program is
+      // too old for this call.
+      if (error.temporary || !(error.code > 100) || error.code === 108) return false;
       this.#finish(key)?.reject(error);
       this.#onRefused({ channel: message.channel, data: message.data, id: message.idempotency_key }, error);
     }

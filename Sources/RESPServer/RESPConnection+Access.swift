@@ -81,11 +81,12 @@ extension RESPConnection {
 
     /// Returns the call with the rules for its script, if it runs one: what the user may do, the sizes that channels
     /// take, and the wish to know what the script calls if there is a monitor.
-    func withScriptRules(_ row: Int, _ arguments: [[UInt8]]) -> [[UInt8]] {
+    func withScriptRules(_ row: Int, _ arguments: [[UInt8]], needsLimits: Bool = true) -> [[UInt8]] {
         guard table.rows[row].traits.contains(.script) else { return arguments }
         var call = user.allowsEverything ? arguments : ScriptCaller.limiting(arguments, to: user.scriptRules)
         guard shard.broker.featureLevel >= 3 else { return call }
         if shard.isMonitored { call = ScriptCaller.telling(call) }
+        guard needsLimits else { return call }
         return call.isEmpty ? shard.scriptLimits : shard.scriptLimits + call
     }
 

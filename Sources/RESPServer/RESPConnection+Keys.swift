@@ -142,7 +142,8 @@ extension RESPConnection {
             // Reserves memory for all of the remaining input, because most of it goes into this unit.
             beginUnit(home, ticket: mayBlock ? shard.broker.nextTicket() : 0, room: base.count)
         }
-        let rules = withScriptRules(row, [])
+        let rules = withScriptRules(row, [], needsLimits: !unitHasLimits)
+        if !rules.isEmpty, shard.broker.featureLevel >= 3 { unitHasLimits = true }
         unit!.command(database: database, arguments: rules.count + ranges.count)
         for argument in rules { argument.withUnsafeBytes { unit!.argument($0) } }
         for range in ranges { unit!.argument(UnsafeRawBufferPointer(rebasing: base[range])) }
@@ -166,6 +167,7 @@ extension RESPConnection {
         unitPartition = partition
         unitTicket = ticket
         unitIsReadOnly = ticket == 0
+        unitHasLimits = false
     }
 
     /// XREAD and XREADGROUP only block with the option BLOCK.

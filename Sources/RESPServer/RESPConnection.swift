@@ -84,6 +84,8 @@ final class RESPConnection: ByteStreamHandler {
     /// Also describes the units in flight.
     var unitPartition = 0
     var unitIsReadOnly = true
+    /// A script of the unit has brought the limits of channels, which hold for the later ones too.
+    var unitHasLimits = false
     /// 0 if the unit cannot block.
     var unitTicket: UInt64 = 0
     /// The memory of an earlier unit, for the next one.

@@ -101,6 +101,7 @@ package struct CommandBatchWriter {
     package static let version: UInt8 = 1
     package private(set) var writer: ByteWriter
     package private(set) var count = 0
+    package let timestamp: Timestamp
 
     enum Tag: UInt8 {
         case publish = 1
@@ -117,6 +118,7 @@ package struct CommandBatchWriter {
     }
 
     package init(timestamp: Timestamp) {
+        self.timestamp = timestamp
         writer = ByteWriter(capacity: 512)
         writer.write(CommandBatchWriter.version)
         writer.writeVarint(timestamp)

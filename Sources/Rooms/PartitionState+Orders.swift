@@ -34,6 +34,17 @@ extension PartitionState {
     private mutating func decide(_ order: RoomOrder) -> PublishOutcome {
         switch order {
         case .schedule(let room, var message, let delay):
+            // The request is a repeat, and its message has been published in the meantime.
+            if let slot = roomIndex[room],
+                let verdict = rooms[slot].producers.verdict(
+                    producer: nil,
+                    key: message.idempotencyKey[...],
+                    epoch: rooms[slot].epoch,
+                    limits: limits
+                )
+            {
+                return verdict
+            }
             message.due = max(message.due, now + min(delay, .max - now))
             return schedule.add(message, to: room) ? .scheduled(message.due) : .scheduleFull
         case .cancel(let room, let id): return .removed(schedule.remove(id, from: room) == nil ? 0 : 1)

@@ -10,6 +10,9 @@ package struct Position: Equatable, Sendable {
         self.epoch = epoch
         self.offset = offset
     }
+
+    /// The offset for arithmetic. Clients may name any number, and all that are beyond every room's end mean the same.
+    package var boundedOffset: UInt64 { min(offset, 1 << 62) }
 }
 
 /// A message with its position in a room.

@@ -4,7 +4,7 @@ import Primitives
 /// fails on the way. Since feature level 3.
 package enum RoomOrder: Equatable, Sendable {
     /// Keeps a message until `message.due`, and for at least `delay` milliseconds of the log's time. It replaces one
-    /// with the same id. The outcome is `scheduled`.
+    /// with the same id. The outcome is `scheduled`, or `duplicate` if the room knows its idempotency key.
     case schedule(RoomName, ScheduledMessage, delay: UInt64)
     /// Removes the scheduled message with this id. The outcome is `removed`.
     case cancel(RoomName, id: [UInt8])

@@ -24,8 +24,9 @@ extension CentrifugoSession {
         // A dead letter that fails must not come back as a new one, for ever.
         if RoomName(rules.deadLetterRoom) == membership.name { rules.deadLetterRoom = [] }
         redeliveries[success.room] = Redelivery(rules, after: success.offset)
-        guard let last = success.publications.last else { return }
-        change(redeliveryIn: success.room) { $0.hand(upTo: last.offset, at: edge.now) }
+        guard let first = success.publications.first, let last = success.publications.last else { return }
+        let isStale = first.isStale(at: edge.wall)
+        change(redeliveryIn: success.room) { $0.hand(upTo: last.offset, at: edge.now, isStale: isStale) }
     }
 
     /// Reads the messages that are overdue.
@@ -39,7 +40,9 @@ extension CentrifugoSession {
                 continue
             }
             let since = Position(epoch: epoch, offset: redelivery.settled)
-            edge.broker.history(ask(about: room), room: membership.name, since: since, limit: 1, reverse: false)
+            // All open messages, so that those that have expired are given up together.
+            let limit = Int(clamping: redelivery.handed - redelivery.settled)
+            edge.broker.history(ask(about: room), room: membership.name, since: since, limit: limit, reverse: false)
         }
     }
 
@@ -62,8 +65,8 @@ extension CentrifugoSession {
             return change(redeliveryIn: room) { $0.postpone(at: edge.now) }
         }
         // What retention has removed or what has expired cannot come again, and must not keep the window closed.
-        let publication = page.publications.first
-        let gone = min(known.handed, publication.map { $0.offset - ($0.isStale(at: edge.wall) ? 0 : 1) } ?? .max)
+        let publication = page.publications.first { !$0.isStale(at: edge.wall) }
+        let gone = min(known.handed, publication.map { $0.offset - 1 } ?? page.publications.last?.offset ?? .max)
         guard let publication, gone <= known.settled else { return giveUp(upTo: gone, membership) }
         guard !known.isExhausted else { return bury(publication, page.epoch, membership, known) }
         change(redeliveryIn: room) { $0.repeated(at: edge.now) }
@@ -83,8 +86,9 @@ extension CentrifugoSession {
             reason: known.complaint?[...],
             publication: edge.outgoing(publication, epoch: epoch)
         )
+        let owner = membership.sharesCursor ? [] : user
         // The key is the same at any node, so that a repeat after a timeout or a reconnect writes no second letter.
-        let consumer = membership.cursor.isEmpty ? clientID : ConsumerName.make(membership.cursor, of: user)
+        let consumer = membership.cursor.isEmpty ? clientID : ConsumerName.make(membership.cursor, of: owner)
         let digest = (Array(membership.name.bytes) + [0] + consumer).reduce(epoch) { SplitMix64.mix($0 &+ UInt64($1)) }
         edge.broker.publish(
             ask(about: membership.room),

@@ -456,6 +456,7 @@ final class CentrifugoSession: ClientSession {
             options.consumer = ConsumerName.make(wanted.cursor, of: isOwn ? identity.user : [])
             membership.ackWindow = window
             membership.cursor = Array(wanted.cursor)
+            membership.sharesCursor = wanted.isShared
         }
         join(membership, options)
     }
@@ -540,8 +541,9 @@ final class CentrifugoSession: ClientSession {
 
     override func left(_ room: HubRoomID) { if !redeliveries.isEmpty { redeliveries[room] = nil } }
 
-    override func wasHanded(_ offset: UInt64, in room: HubRoomID) {
-        if !redeliveries.isEmpty { change(redeliveryIn: room) { $0.hand(upTo: offset, at: edge.now) } }
+    override func wasHanded(_ offset: UInt64, in room: HubRoomID, isStale: Bool) {
+        guard !redeliveries.isEmpty else { return }
+        change(redeliveryIn: room) { $0.hand(upTo: offset, at: edge.now, isStale: isStale) }
     }
 
     override func gaveUp(_ number: UInt64) {

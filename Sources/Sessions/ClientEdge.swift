@@ -443,8 +443,9 @@ package final class ClientEdge {
     /// Delivers one message to one session.
     func deliver(_ publication: Publication, room: HubRoomID, to session: ClientSession) {
         let record = record(of: room)
-        session.wasHanded(publication.offset, in: room)
-        if publication.isStale(at: wall) { return metrics.drop(record.deliveryClass, .stale) }
+        let isStale = publication.isStale(at: wall)
+        session.wasHanded(publication.offset, in: room, isStale: isStale)
+        if isStale { return metrics.drop(record.deliveryClass, .stale) }
         if session.isPaused(room) { return }
         if lastDelivered?.isSame(publication, room: room, epoch: record.epoch) != true {
             lastDelivered = encode(publication, room, record)

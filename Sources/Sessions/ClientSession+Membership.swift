@@ -30,6 +30,8 @@ extension ClientSession {
         var hasToken = false
         /// The client has asked to be told who joins and leaves.
         var wantsJoinLeave = false
+        /// The cursor is that of all users who say so.
+        var sharesCursor = false
         /// When the client needs a new token for this room, in milliseconds since 1970. Nil: never.
         var tokenEnd: Timestamp?
         /// When the subscription ends, unless the client has brought that token.

@@ -119,7 +119,7 @@ class ClientSession {
     func entered(_ membership: Membership, _ success: Hubs.SubscribeResult) {}
     func left(_ room: HubRoomID) {}
     /// A message is on its way to this session alone, as are all those of a subscription with acknowledgements.
-    func wasHanded(_ offset: UInt64, in room: HubRoomID) {}
+    func wasHanded(_ offset: UInt64, in room: HubRoomID, isStale: Bool) {}
     /// The session left a room before the broker had answered its subscribe.
     func gaveUp(_ number: UInt64) {}
     /// The room's history has started anew, and the session is no longer in the room.

@@ -45,8 +45,9 @@ struct Redelivery {
     /// Doubles with each attempt, so that a consumer whose database is down is not asked all the time.
     private var patience: Interval { rules.timeout * min(1 << UInt64(min(attempts - 1, 8)), Redelivery.longestFactor) }
 
-    mutating func hand(upTo offset: UInt64, at now: Instant) {
-        if handed <= settled, offset > settled { due = now + patience }
+    /// - Parameter isStale: the first of these messages has expired. It is not sent, so nobody will acknowledge it.
+    mutating func hand(upTo offset: UInt64, at now: Instant, isStale: Bool = false) {
+        if handed <= settled, offset > settled { due = isStale ? now : now + patience }
         handed = max(handed, offset)
     }
 

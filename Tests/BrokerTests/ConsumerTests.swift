@@ -44,6 +44,37 @@ import Testing
         #expect(answers.count { if case .failure(.tooManyCursors) = $0 { true } else { false } } == 25)
     }
 
+    @Test("the highest offset that a client can name is beyond the room's end, like any other there")
+    func highestOffset() throws {
+        let cluster = try start()
+        let client = MiniClient(cluster, on: 1)
+        client.publish("jobs", "1")
+        cluster.run(milliseconds: 50)
+        let position = Position(epoch: 0, offset: .max)
+        let reads = [false, true].map { client.history("jobs", since: position, limit: 5, reverse: $0) }
+        client.subscribe("jobs", SubscribeOptions(recover: position))
+        cluster.run(milliseconds: 100)
+        MiniClient.deliver(cluster, [client])
+        #expect(try reads.map { try client.histories[$0]?.get().publications.count } == [0, 1])
+        #expect(try client.subscribed["jobs"]?.get().gap?.reason == .epoch)
+    }
+
+    @Test("a session in very many rooms leaves them over several ticks, and its slot is free only then")
+    func manyRooms() throws {
+        var settings = HubSettings(map: PartitionMap(partitions: 1, shards: 1), namespaces: NamespaceTable([]))
+        (settings.maxSessions, settings.subscriptionsPerSession) = (1, 2000)
+        let hub = Hub(settings: settings, now: .zero)
+        let session = try #require(hub.openSession())
+        for number in 0..<UInt64(1200) {
+            let token = RequestToken(session: session, command: number)
+            hub.subscribe(token, room: RoomName("r\(number)"), options: SubscribeOptions())
+        }
+        for _ in 0..<2 { hub.closeSession(session) }
+        #expect(hub.roomCount == 688 && hub.openSession() == nil)
+        for _ in 0..<3 { hub.tick() }
+        #expect(hub.roomCount == 0 && hub.openSession() != nil)
+    }
+
     @Test("a consumer whose cursor is of a former epoch is told of the gap, and gets everything that exists")
     func formerEpoch() throws {
         let cluster = try start()

@@ -87,6 +87,25 @@ struct RedeliveryTests {
         await node.stop()
     }
 
+    @Test("messages that have expired are given up together, without a wait and without letters")
+    func expired() async throws {
+        let node = try await TestNode.start { configuration in
+            var namespace = GatewayNamespace()
+            namespace.redelivery = RedeliveryTests.rules
+            namespace.redelivery?.timeout = .seconds(3600)
+            (configuration.namespaces, configuration.broadcastRoom) = ([namespace], "")
+        }
+        await node.onLoop { broker, _ in broker.publishTimestampShift = 5000 }
+        for text in ["1", "2", "3"] { await node.publish("jobs", text, timeToLive: 1) }
+        await node.publish("jobs", "4")
+        let client = try RawClient(port: node.port)
+        _ = client.connect()
+        _ = client.ask(#"{"id":2,"subscribe":{"channel":"jobs","recover":true,"ack":{}}}"#, id: 2)
+        #expect(client.text() == #"{"push":{"channel":"jobs","given_up":{"offset":3}}}"#)
+        #expect(await letters(node).isEmpty)
+        await node.stop()
+    }
+
     @Test("a nack needs a message that is open")
     func positions() async throws {
         let (node, client) = try await start(attempts: 100)

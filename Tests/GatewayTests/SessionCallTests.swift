@@ -179,6 +179,7 @@ struct SessionCallTests {
     func rpc() async throws {
         let backend = try HookServer { request in
             if request.contains("broken") { return HookServer.response("secret", status: "500 Oops") }
+            if request.contains("dies") { return "" }
             if request.contains("refused") { return HookServer.response(#"{"error":{"code":1000,"message":"no"}}"#) }
             return HookServer.response(#"{"result":{"data":{"sum":3}}}"#)
         }
@@ -196,6 +197,8 @@ struct SessionCallTests {
         #expect(client.ask(#"{"id":3,"rpc":{"method":"refused"}}"#, id: 3).contains(#""code":1000,"message":"no""#))
         let broken = client.ask(#"{"id":4,"rpc":{"method":"broken"}}"#, id: 4)
         #expect(broken.contains("has answered 500") && !broken.contains("secret"))
+        #expect(client.ask(#"{"id":5,"rpc":{"method":"dies"}}"#, id: 5).contains("does not answer"))
+        #expect(backend.received.count { $0.contains("dies") } == 1)
         await node.stop()
     }
 }

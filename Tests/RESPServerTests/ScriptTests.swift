@@ -251,6 +251,10 @@ struct ScriptTests {
                 }
             }
         }
+        // All scripts of a pipeline keep to the limits that the first has brought.
+        let large = "\(script) PUBLISH usual:a \(String(repeating: "x", count: 41))\r\n"
+        client.raw(large + large + large)
+        for _ in 0..<3 { #expect(client.reply().contains("message too large")) }
         // Also with a user's rules, and in a transaction. What is refused is not delivered.
         #expect(listener("SSUBSCRIBE a") == "[ssubscribe a :1]")
         #expect(client("ACL SETUSER ann on nopass &* +@all") == "OK" && client("AUTH ann x") == "OK")

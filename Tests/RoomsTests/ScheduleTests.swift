@@ -93,10 +93,10 @@ extension Partition {
         #expect(
             try [partition.order(cancel, relay: 5), partition.order(cancel, relay: 5)] == [.removed(1), .removed(1)]
         )
-        for _ in 0..<2 {
-            try partition.schedule("y", after: 10, key: "once")
-            try partition.pass(10)
-        }
+        for id in ["y", "twin"] { try partition.schedule(id, after: 10, key: "once") }
+        try partition.pass(10)
+        let first = Position(epoch: partition.head("a").epoch, offset: 1)
+        #expect(try partition.schedule("y", after: 10, key: "once") == .duplicate(first))
         #expect(try partition.texts() == ["y"] && partition.state.scheduledCount == 0)
     }
 

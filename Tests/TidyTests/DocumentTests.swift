@@ -38,6 +38,14 @@ import Testing
         }
     }
 
+    @Test("docs/openapi.yaml has every method of the HTTP API, and no other")
+    func openAPI() throws {
+        let source = try Repository.text("Sources/ClientProtocol/ServerCall.swift").prefix { $0 != "}" }
+        let methods = source.matches(of: /case (\w+)(?: = "(\w+)")?/).map { $0.2 ?? $0.1 }
+        let paths = try Repository.text("docs/openapi.yaml").matches(of: /\n  \/api\/(\w+):/).map { $0.1 }
+        #expect(!methods.isEmpty && methods.sorted() == paths.sorted())
+    }
+
     @Test("README's commands, files and subcommands are there")
     func readme() throws {
         let text = try Repository.text("README.md")

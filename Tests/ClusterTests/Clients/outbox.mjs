@@ -34,7 +34,7 @@ class Connection extends EventEmitter {
 
   async rpc(method, data) {
     const reply = await this.ask({ rpc: { method, data } });
-    if (this.losesAnswers-- > 0) throw { code: 1, message: "timeout" };
+    if (this.losesAnswers-- > 0) throw { code: [1, 108][this.losesAnswers % 2] };
     if (reply.error) throw reply.error;
     return reply.rpc;
   }
@@ -53,6 +53,7 @@ const storage = {
 
 // A page that is closed before it has ever been online.
 const offline = new Outbox(new Connection(), { name: "ann", storage, limit: 12 });
+assert.throws(() => offline.publish("outbox", "é".repeat(33000)), RangeError);
 for (let number = 1; number <= 11; number++) offline.publish("outbox", number);
 offline.publish("small:room", "x".repeat(100));
 assert.throws(() => offline.publish("outbox", 0), RangeError);

@@ -1,0 +1,668 @@
+openapi: 3.1.0
+info: {title: Vencejo's HTTP API, version: 0.3.0, description: The API for backends. http-api.md explains it. An
+    error may also come with status 200.}
+servers:
+- {url: 'http://localhost:8000'}
+security:
+- key: []
+- {}
+paths:
+  /api/publish:
+    post:
+      operationId: publish
+      summary: Publishes a message to a room, at once or later.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+                data: {description: 'The message: any JSON.'}
+                b64data: {type: string, description: 'Instead of data: bytes, in base64.'}
+                idempotency_key: {type: string, description: A repeat with the same key takes effect once., maxLength: 255}
+                ttl_ms: {type: integer, description: Milliseconds after which the message is no longer delivered.,
+                  minimum: 0}
+                tags:
+                  type: object
+                  additionalProperties: {type: string}
+                producer:
+                  type: object
+                  required: [id, epoch, seq]
+                  properties:
+                    id: {type: string}
+                    epoch: {type: integer, minimum: 0}
+                    seq: {type: integer, minimum: 0}
+                publish_at_ms: {type: integer, description: 'Publishes at this time, in milliseconds since 1970.',
+                  minimum: 0}
+                delay_ms: {type: integer, description: Publishes after this many milliseconds., minimum: 0}
+                schedule_id: {type: string, description: 'Names a scheduled message, and replaces one with this
+                    id.', maxLength: 255}
+                skip_history: {type: boolean, description: Only for best-effort rooms.}
+                delta: {type: boolean, description: Has no effect.}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result: {$ref: '#/components/schemas/Published'}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/broadcast:
+    post:
+      operationId: broadcast
+      summary: Publishes one message to several rooms.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channels]
+              additionalProperties: false
+              properties:
+                channels:
+                  type: array
+                  items: {$ref: '#/components/schemas/Room'}
+                  maxItems: 1000
+                data: {description: 'The message: any JSON.'}
+                b64data: {type: string, description: 'Instead of data: bytes, in base64.'}
+                idempotency_key: {type: string, description: A repeat with the same key takes effect once., maxLength: 255}
+                ttl_ms: {type: integer, description: Milliseconds after which the message is no longer delivered.,
+                  minimum: 0}
+                tags:
+                  type: object
+                  additionalProperties: {type: string}
+                producer:
+                  type: object
+                  required: [id, epoch, seq]
+                  properties:
+                    id: {type: string}
+                    epoch: {type: integer, minimum: 0}
+                    seq: {type: integer, minimum: 0}
+                publish_at_ms: {type: integer, description: 'Publishes at this time, in milliseconds since 1970.',
+                  minimum: 0}
+                delay_ms: {type: integer, description: Publishes after this many milliseconds., minimum: 0}
+                schedule_id: {type: string, description: 'Names a scheduled message, and replaces one with this
+                    id.', maxLength: 255}
+                skip_history: {type: boolean, description: Only for best-effort rooms.}
+                delta: {type: boolean, description: Has no effect.}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      responses:
+                        type: array
+                        items:
+                          type: object
+                          properties:
+                            result: {$ref: '#/components/schemas/Published'}
+                            error: {$ref: '#/components/schemas/Error'}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/batch:
+    post:
+      operationId: batch
+      summary: Carries several of the other calls.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [commands]
+              additionalProperties: false
+              properties:
+                commands:
+                  type: array
+                  items: {type: object, description: 'One method''s name, with its body.'}
+                  maxItems: 1000
+                parallel: {type: boolean}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  replies:
+                    type: array
+                    items: {type: object, description: 'The method''s name with its result, or an error.'}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/history:
+    post:
+      operationId: history
+      summary: Reads a page of a room's messages.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+                limit: {type: integer, description: -1 asks for a full page., minimum: -1}
+                since: {$ref: '#/components/schemas/Position'}
+                reverse: {type: boolean}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      publications:
+                        type: array
+                        items: {$ref: '#/components/schemas/Publication'}
+                      epoch: {type: string}
+                      offset: {type: integer, minimum: 0}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/history_remove:
+    post:
+      operationId: history_remove
+      summary: Removes all messages of a room.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      removed: {type: integer, minimum: 0}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/presence:
+    post:
+      operationId: presence
+      summary: Lists who is in a room.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+                limit: {type: integer, minimum: 0}
+                cursor: {type: string}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      presence:
+                        type: object
+                        additionalProperties: {$ref: '#/components/schemas/Client'}
+                      cursor: {type: string}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/presence_stats:
+    post:
+      operationId: presence_stats
+      summary: Counts who is in a room.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      num_clients: {type: integer, minimum: 0}
+                      num_users: {type: integer, minimum: 0}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/scheduled:
+    post:
+      operationId: scheduled
+      summary: Lists a room's scheduled messages.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+                limit: {type: integer, minimum: 0, maximum: 1000}
+                cursor: {type: string}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      messages:
+                        type: array
+                        items:
+                          type: object
+                          properties:
+                            schedule_id: {type: string}
+                            publish_at_ms: {type: integer, minimum: 0}
+                            data: {description: Any JSON.}
+                            b64data: {type: string}
+                            tags:
+                              type: object
+                              additionalProperties: {type: string}
+                      total: {type: integer, minimum: 0}
+                      cursor: {type: string}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/unschedule:
+    post:
+      operationId: unschedule
+      summary: Cancels a scheduled message.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel, schedule_id]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+                schedule_id: {type: string}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      cancelled: {type: boolean, description: False if no such message was waiting.}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/subscribe:
+    post:
+      operationId: subscribe
+      summary: Puts connections into a room.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel]
+              additionalProperties: false
+              properties:
+                user: {type: string}
+                client: {type: string, description: The id of a connection.}
+                channel: {$ref: '#/components/schemas/Room'}
+                info: {description: What others see of the client in this room.}
+                data: {description: What the client gets with the subscription.}
+                recover_since: {$ref: '#/components/schemas/Position'}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result: {$ref: '#/components/schemas/Counted'}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/unsubscribe:
+    post:
+      operationId: unsubscribe
+      summary: Takes connections out of a room.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel]
+              additionalProperties: false
+              properties:
+                user: {type: string}
+                client: {type: string, description: The id of a connection.}
+                channel: {$ref: '#/components/schemas/Room'}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result: {$ref: '#/components/schemas/Counted'}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/disconnect:
+    post:
+      operationId: disconnect
+      summary: Closes connections.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                user: {type: string}
+                client: {type: string, description: The id of a connection.}
+                channel: {$ref: '#/components/schemas/Room'}
+                address: {type: string}
+                whitelist:
+                  type: array
+                  items: {type: string}
+                  maxItems: 1000
+                disconnect:
+                  type: object
+                  properties:
+                    code: {type: integer, minimum: 0, maximum: 4999}
+                    reason: {type: string, maxLength: 123}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result: {$ref: '#/components/schemas/Counted'}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/refresh:
+    post:
+      operationId: refresh
+      summary: Moves the end of the connections' tokens.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                user: {type: string}
+                client: {type: string, description: The id of a connection.}
+                expired: {type: boolean}
+                expire_at: {type: integer, description: 'Seconds since 1970. 0 or missing: never.', minimum: 0}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result: {$ref: '#/components/schemas/Counted'}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/connections:
+    post:
+      operationId: connections
+      summary: Lists connections.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                user: {type: string}
+                client: {type: string, description: The id of a connection.}
+                channel: {$ref: '#/components/schemas/Room'}
+                address: {type: string}
+                sort:
+                  type: string
+                  enum: [age, lag, rooms, user]
+                limit: {type: integer, minimum: 0, maximum: 10000}
+                expression: {type: string, maxLength: 0}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      connections:
+                        type: object
+                        additionalProperties: {$ref: '#/components/schemas/Connection'}
+                      total: {type: integer, minimum: 0}
+                      unreached:
+                        type: array
+                        items: {type: string}
+                        description: Nodes that have not answered.
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/channels:
+    post:
+      operationId: channels
+      summary: Lists the rooms that WebSocket clients are in.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                pattern: {type: string}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      channels:
+                        type: object
+                        additionalProperties:
+                          type: object
+                          properties:
+                            num_clients: {type: integer, minimum: 0}
+                      unreached:
+                        type: array
+                        items: {type: string}
+                        description: Nodes that have not answered.
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/info:
+    post:
+      operationId: info
+      summary: Lists the nodes.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties: {}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      nodes:
+                        type: array
+                        items:
+                          type: object
+                          properties:
+                            uid: {type: string}
+                            name: {type: string}
+                            version: {type: string}
+                            num_clients: {type: integer, minimum: 0}
+                            num_users: {type: integer, minimum: 0}
+                            num_channels: {type: integer, minimum: 0}
+                            num_subs: {type: integer, minimum: 0}
+                            uptime: {type: integer, description: Seconds., minimum: 0}
+                      unreached:
+                        type: array
+                        items: {type: string}
+                        description: Nodes that have not answered.
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+components:
+  securitySchemes:
+    key: {type: apiKey, in: header, name: X-API-Key}
+  responses:
+    Refusal:
+      description: The call has failed.
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [error]
+            properties:
+              error: {$ref: '#/components/schemas/Error'}
+  schemas:
+    Room: {type: string, description: The name of a room., minLength: 1}
+    Position:
+      type: object
+      properties:
+        offset: {type: integer, minimum: 0}
+        epoch: {type: string}
+    Error:
+      type: object
+      required: [code, message]
+      properties:
+        code: {type: integer, minimum: 0}
+        message: {type: string}
+        temporary: {type: boolean}
+    Published:
+      type: object
+      properties:
+        offset: {type: integer, minimum: 0}
+        epoch: {type: string}
+        duplicate: {type: boolean}
+        schedule_id: {type: string}
+        publish_at_ms: {type: integer, minimum: 0}
+    Counted:
+      type: object
+      properties:
+        num_clients: {type: integer, description: How many connections were concerned., minimum: 0}
+        unreached:
+          type: array
+          items: {type: string}
+          description: Nodes that have not answered.
+    Client:
+      type: object
+      properties:
+        user: {type: string}
+        client: {type: string}
+        conn_info: {description: Any JSON.}
+        chan_info: {description: Any JSON.}
+    Publication:
+      type: object
+      properties:
+        data: {description: Any JSON.}
+        b64data: {type: string}
+        offset: {type: integer, minimum: 0}
+        time: {type: integer, minimum: 0}
+        id: {type: string}
+        tags:
+          type: object
+          additionalProperties: {type: string}
+        info: {$ref: '#/components/schemas/Client'}
+    Connection:
+      type: object
+      properties:
+        user: {type: string}
+        transport: {type: string}
+        protocol:
+          type: string
+          enum: [json, protobuf, plain]
+        node: {type: string}
+        address: {type: string}
+        connected_at_ms: {type: integer, minimum: 0}
+        last_heard_at_ms: {type: integer, minimum: 0}
+        lag_bytes: {type: integer, minimum: 0}
+        roles:
+          type: array
+          items: {type: string}
+        conn_info: {description: Any JSON.}
+        state:
+          type: object
+          properties:
+            channels:
+              type: object
+              additionalProperties: {type: object}
