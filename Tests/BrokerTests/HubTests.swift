@@ -73,6 +73,8 @@ import Testing
             }
             for number in 0..<count / 2 { hub.unsubscribe(session, room: RoomName("\(number)")) }
             hub.closeSession(session)
+            // A session in this many rooms leaves them over several ticks.
+            for _ in 0..<hub.roomCount / 512 + 1 { hub.tick() }
             #expect(hub.roomCount == 0)
         }
         #expect(factor < 40)
