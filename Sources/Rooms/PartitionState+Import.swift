@@ -16,18 +16,7 @@ extension PartitionState {
         _ seen: UInt64,
         _ effects: inout [Effect]
     ) {
-        relays.resumeLooks(now: now)
-        let outcome: PublishOutcome
-        switch relays.verdict(relay, sequence) {
-        case .fresh:
-            outcome = decide(part, index: index, ordinal: ordinal)
-            relays.record(relay, sequence, outcome, acknowledgedBelow: seen, now: now)
-        case .repeated(let first?): outcome = first
-        case .repeated(nil), .outOfOrder: return
-        }
-        effects.append(
-            .published(relay: relay, sequence: sequence, room: part.room, outcome: outcome, publication: nil)
-        )
+        applyOnce(in: part.room, relay, sequence, seen, &effects) { $0.decide(part, index: index, ordinal: ordinal) }
     }
 
     private mutating func decide(_ part: RoomPart, index: LogIndex, ordinal: UInt32) -> PublishOutcome {

@@ -17,18 +17,7 @@ extension PartitionState {
         _ seen: UInt64,
         _ effects: inout [Effect]
     ) {
-        relays.resumeLooks(now: now)
-        let outcome: PublishOutcome
-        switch relays.verdict(relay, sequence) {
-        case .fresh:
-            outcome = decide(order)
-            relays.record(relay, sequence, outcome, acknowledgedBelow: seen, now: now)
-        case .repeated(let first?): outcome = first
-        case .repeated(nil), .outOfOrder: return
-        }
-        effects.append(
-            .published(relay: relay, sequence: sequence, room: order.room, outcome: outcome, publication: nil)
-        )
+        applyOnce(in: order.room, relay, sequence, seen, &effects) { $0.decide(order) }
     }
 
     private mutating func decide(_ order: RoomOrder) -> PublishOutcome {

@@ -231,6 +231,27 @@ package struct PartitionState: Sendable {
         }
     }
 
+    /// Decides a command that a relay may have sent before, and answers a repeat with the first outcome.
+    mutating func applyOnce(
+        in room: RoomName,
+        _ relay: RelayID,
+        _ sequence: UInt64,
+        _ seen: UInt64,
+        _ effects: inout [Effect],
+        decide: (inout PartitionState) -> PublishOutcome
+    ) {
+        relays.resumeLooks(now: now)
+        let outcome: PublishOutcome
+        switch relays.verdict(relay, sequence) {
+        case .fresh:
+            outcome = decide(&self)
+            relays.record(relay, sequence, outcome, acknowledgedBelow: seen, now: now)
+        case .repeated(let first?): outcome = first
+        case .repeated(nil), .outOfOrder: return
+        }
+        effects.append(.published(relay: relay, sequence: sequence, room: room, outcome: outcome, publication: nil))
+    }
+
     private mutating func applyPublish(
         _ index: LogIndex,
         _ ordinal: UInt32,
