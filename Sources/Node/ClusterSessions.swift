@@ -59,7 +59,8 @@ final class ClusterSessions: Sendable {
             body: Array(call.body)
         )
         guard request.fits else {
-            return .failure(ClientError(code: 107, message: "the call may have \(AdminRequest.bodyLimit) bytes"))
+            let message = "the call has more than \(AdminRequest.bodyLimit) bytes: shorten data, info or whitelist"
+            return .failure(ClientError(code: 107, message: message))
         }
         // Each call takes a place of the relay for each other node, and operators need some too.
         guard await turns.begin(atOnce: max(1, 32 / max(4, others.count))) else { return .failure(.tooManyRequests) }

@@ -81,10 +81,11 @@ extension CentrifugoSession {
     private func called(_ id: UInt32, _ answer: Result<[UInt8], ConnectRefusal>) {
         guard !hasEnded else { return }
         edge.readClocks()
-        switch answer {
         // A reply is never dropped, so it has to fit into the queue.
-        case .success(let data) where data.count > edge.configuration.queueBytes / 2:
-            reply(id, ClientError(code: 100, message: "the backend's answer is too large"))
+        let limit = edge.configuration.queueBytes / 2
+        switch answer {
+        case .success(let data) where data.count > limit:
+            reply(id, ClientError(code: 100, message: "the backend's answer is too large: keep it to \(limit) bytes"))
         case .success(let data): send { ReplyEncoder.appendRPC(id: id, data: encoded(data), as: format, to: &$0) }
         case .failure(let refusal):
             switch refusal.answer {

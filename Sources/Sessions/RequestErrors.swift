@@ -46,8 +46,8 @@ extension RequestError {
         case .noOrders:
             ClientError(
                 code: 108,
-                message: "this needs cluster or standalone mode at feature level 3: upgrade all nodes, and see "
-                    + "cluster.highest_feature_level"
+                message: "this needs cluster or standalone mode at feature level 3: finish the takeover from Redis if "
+                    + "there is one, upgrade all nodes, and see cluster.highest_feature_level"
             )
         case .tooLong: .badRequest
         }
@@ -67,7 +67,8 @@ extension PublishOutcome {
         case .scheduleFull:
             ClientError(
                 code: 107,
-                message: "limit reached: \(Schedule.bytesMax >> 20) MiB of scheduled messages per partition"
+                message: "limit reached: \(Schedule.bytesMax >> 20) MiB of scheduled messages per partition; cancel "
+                    + "some, or wait until they are published"
             )
         case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed: .badRequest
         }
