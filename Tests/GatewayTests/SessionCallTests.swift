@@ -180,6 +180,7 @@ struct SessionCallTests {
         let backend = try HookServer { request in
             if request.contains("broken") { return HookServer.response("secret", status: "500 Oops") }
             if request.contains("dies") { return "" }
+            if request.contains("stays") { return "HTTP/1.1 200 OK\r\nContent-Length: 13\r\n\r\n{\"result\":{}}" }
             if request.contains("refused") { return HookServer.response(#"{"error":{"code":1000,"message":"no"}}"#) }
             return HookServer.response(#"{"result":{"data":{"sum":3}}}"#)
         }
@@ -199,6 +200,10 @@ struct SessionCallTests {
         #expect(broken.contains("has answered 500") && !broken.contains("secret"))
         #expect(client.ask(#"{"id":5,"rpc":{"method":"dies"}}"#, id: 5).contains("does not answer"))
         #expect(backend.received.count { $0.contains("dies") } == 1)
+        // Only on a connection that was kept open would an HTTP client try again, and the backend then act twice.
+        #expect(client.ask(#"{"id":6,"rpc":{"method":"stays"}}"#, id: 6).hasPrefix(#"{"id":6,"rpc":"#))
+        #expect(client.ask(#"{"id":7,"rpc":{"method":"dies"}}"#, id: 7).contains("does not answer"))
+        #expect(backend.received.count { $0.contains("dies") } == 2)
         await node.stop()
     }
 }
