@@ -57,7 +57,7 @@ func shell(_ name: String, _ dependencies: [Target.Dependency], _ more: [SwiftSe
     .target(name: name, dependencies: dependencies, swiftSettings: common + more)
 }
 
-// Whoever runs all tests compiles each suite in one piece. That takes a quarter less time, because the compiler then
+// Whoever runs all tests compiles each suite in one piece. That is quicker, because the compiler then
 // expands the macros of the tests once instead of twice. After a change of one file, it takes longer.
 let inOnePiece =
     optimized.isEmpty
