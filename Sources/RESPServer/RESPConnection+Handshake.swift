@@ -43,10 +43,16 @@ extension RESPConnection {
 
     /// Puts the connection into the state of a new one.
     func reset() {
+        unsubscribeAll {
+            self.resetState()
+            self.completeCommand()
+        }
+    }
+
+    private func resetState() {
         transaction = nil
         dropParts()
         watches = []
-        forgetSubscriptions()
         endTracking()
         if isMonitor {
             isMonitor = false

@@ -259,38 +259,46 @@ extension RESPConnection {
     // MARK: Unsubscribing
 
     func unsubscribe(_ arguments: [[UInt8]], _ kind: RESPNode.ChannelKind) {
-        let word = kind == .channel ? "unsubscribe" : "sunsubscribe"
-        let named = Array(arguments.dropFirst())
-        let all = inOrder(kind == .channel ? channels : shardChannels)
-        for name in named.isEmpty ? all : named {
-            forget(kind, name)
-            writeAcknowledgement(
-                word,
-                name,
-                kind == .channel ? channels.count + subscribedPatterns.count : shardChannels.count
-            )
+        func acknowledge(_ name: [UInt8]?) {
+            let count = kind == .channel ? channels.count + subscribedPatterns.count : shardChannels.count
+            writeAcknowledgement(kind == .channel ? "unsubscribe" : "sunsubscribe", name, count)
         }
-        if named.isEmpty, all.isEmpty {
-            writeAcknowledgement(
-                word,
-                nil,
-                kind == .channel ? channels.count + subscribedPatterns.count : shardChannels.count
-            )
+        let names = arguments.count > 1 ? arguments.dropFirst() : inOrder(kind)[...]
+        if names.isEmpty { acknowledge(nil) }
+        leave(kind, names, each: acknowledge, then: completePushes)
+    }
+
+    func unsubscribePatterns(_ arguments: [[UInt8]]) {
+        let names = arguments.count > 1 ? arguments.dropFirst() : inOrder(subscribedPatterns)[...]
+        if names.isEmpty { writeAcknowledgement("punsubscribe", nil, channels.count) }
+        for name in names {
+            forgetPattern(name)
+            writeAcknowledgement("punsubscribe", name, channels.count + subscribedPatterns.count)
         }
         completePushes()
     }
 
-    func unsubscribePatterns(_ arguments: [[UInt8]]) {
-        let named = Array(arguments.dropFirst())
-        let all = inOrder(subscribedPatterns)
-        for name in named.isEmpty ? all : named {
-            forgetPattern(name)
-            writeAcknowledgement("punsubscribe", name, channels.count + subscribedPatterns.count)
+    /// For RESET.
+    func unsubscribeAll(then done: @escaping () -> Void) {
+        forgetPatterns()
+        leave(.channel, inOrder(.channel)[...]) { self.leave(.shard, self.inOrder(.shard)[...], then: done) }
+    }
+
+    /// Leaves as many channels at each tick as a subscription asks for at a time, and for the same reason.
+    private func leave(
+        _ kind: RESPNode.ChannelKind,
+        _ names: ArraySlice<[UInt8]>,
+        each left: @escaping ([UInt8]?) -> Void = { _ in },
+        then done: @escaping () -> Void
+    ) {
+        for name in names.prefix(Acknowledgements.window) {
+            forget(kind, name)
+            left(name)
         }
-        if named.isEmpty, all.isEmpty {
-            writeAcknowledgement("punsubscribe", nil, channels.count + subscribedPatterns.count)
-        }
-        completePushes()
+        let rest = names.dropFirst(Acknowledgements.window)
+        guard !rest.isEmpty else { return done() }
+        waiting = .tick { self.leave(kind, rest, each: left, then: done) }
+        shard.awaitTick(self)
     }
 
     private func forget(_ kind: RESPNode.ChannelKind, _ name: [UInt8]) {
@@ -317,10 +325,23 @@ extension RESPConnection {
         subscriptions.sorted { $0.value < $1.value }.map(\.key)
     }
 
-    /// Called when the connection ends, and by RESET.
+    private func inOrder(_ kind: RESPNode.ChannelKind) -> [[UInt8]] {
+        inOrder(kind == .channel ? channels : shardChannels)
+    }
+
+    /// Called when the connection ends. The hub takes a closed session out of its rooms, little by little.
     func forgetSubscriptions() {
-        for name in inOrder(channels) { forget(.channel, name) }
-        for name in inOrder(shardChannels) { forget(.shard, name) }
+        forgetPatterns()
+        guard isSubscriber else { return }
+        if listener.face != .sentinel {
+            for name in channels.keys { shard.node.unsubscribed(.channel, name) }
+            for name in shardChannels.keys { shard.node.unsubscribed(.shard, name) }
+        }
+        (channels, shardChannels) = ([:], [:])
+        shard.metrics.subscribers -= 1
+    }
+
+    private func forgetPatterns() {
         for name in inOrder(subscribedPatterns) { forgetPattern(name) }
         // The broker counts a pattern as soon as it is asked for it, even if it has not confirmed it yet.
         if case .acknowledgements(let acknowledging) = waiting, acknowledging.kind == .pattern {

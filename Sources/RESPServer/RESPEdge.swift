@@ -60,6 +60,8 @@ package final class RESPEdge: @unchecked Sendable {
 
     /// Connections whose unit waits for room and that have nothing else in flight, oldest first.
     private var awaitingRoom: Deque<RESPConnection> = []
+    /// Connections with long work. One of them takes a step at each tick.
+    private var awaitingTick: Deque<RESPConnection> = []
 
     // Output.
     var lanes: ContiguousArray<Lane> = []
@@ -207,6 +209,7 @@ package final class RESPEdge: @unchecked Sendable {
         self.wall = wall
         if let pause, pause.until <= now { pauseChanged(nil) }
         for connection in waitingForReplicas { connection.checkReplicas() }
+        if case .tick(let step) = awaitingTick.popFirst()?.waiting { step() }
         if !leaving.isEmpty { letGo() }
         if tracking.keyCount > 0 { trimTracking() }
         if now >= nextSweep {
@@ -277,6 +280,8 @@ package final class RESPEdge: @unchecked Sendable {
     func mayBegin(_ bytes: Int) -> Bool { bytesUnderWay == 0 || bytesUnderWay + bytes <= mostBytesUnderWay }
 
     func awaitRoom(_ connection: RESPConnection) { awaitingRoom.append(connection) }
+
+    func awaitTick(_ connection: RESPConnection) { awaitingTick.append(connection) }
 
     func closeLater(_ connection: RESPConnection) { closing.append(connection) }
 

@@ -30,6 +30,8 @@ extension RESPConnection {
         case users
         /// Room for the next part of a long command.
         case room
+        /// The next tick, for the next step of long work.
+        case tick(step: () -> Void)
         /// CLIENT PAUSE.
         case pause
         /// A file that is being sent, until its next part is asked for.

@@ -58,6 +58,25 @@ struct PubSubTests {
         await server.stop()
     }
 
+    @Test("Thousands of channels are left over several ticks, and the next command waits", arguments: [false, true])
+    func leavingMany(byReset: Bool) async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        let names = (1...5000).map { "c\($0)" }
+        client.send("SUBSCRIBE " + names.joined(separator: " "))
+        for _ in names { _ = client.reply() }
+        client.send(byReset ? "RESET" : "UNSUBSCRIBE")
+        client.send("PING")
+        var counts: Set<Int> = []
+        while !counts.contains(0) { counts.insert(try await server.onLoop { broker, _ in broker.subscriptionCount }) }
+        #expect(!counts.isSubset(of: [0, 5000]), "the loop has served others in between")
+        let wanted = byReset ? ["RESET"] : names.enumerated().map { "[unsubscribe \($1) :\(4999 - $0)]" }
+        #expect(wanted.map { _ in client.reply() } == wanted)
+        #expect(client.reply() == "PONG")
+        #expect(try await server.onLoop { _, edge in edge.metrics.subscribers } == 0)
+        await server.stop()
+    }
+
     @Test("A RESP2 subscriber may only do what Redis lets it; PING answers as a push")
     func subscriberMode() async throws {
         let server = try await LocalRESPServer.start()
