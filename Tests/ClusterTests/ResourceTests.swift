@@ -174,6 +174,42 @@ extension RealProcesses {
             if let failure { throw failure }
         }
 
+        @Test(
+            "a node whose disk is unmounted or becomes read-only under it says so and ends, and the others go on",
+            .enabled(if: canMount, "needs root to mount a tmpfs"),
+            .timeLimit(.minutes(1)),
+            arguments: ["was deleted or unmounted", "is read-only"]
+        )
+        func lostDisk(reason: String) async throws {
+            let folder = FileManager.default.temporaryDirectory.path + "/vencejo-mount-\(getpid())"
+            try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+            defer { try? FileManager.default.removeItem(atPath: folder) }
+            let mounted = try await Executable.run("mount", ["-t", "tmpfs", "tmpfs", folder])
+            guard mounted.exit == .code(0) else {
+                Issue.record("cannot mount a tmpfs here: \(mounted.lines)", severity: .warning)
+                return
+            }
+            var options = ProcessCluster.Options()
+            options.dataDirectories = [2: folder + "/n3"]
+            await #expect(throws: Never.self) {
+                try await ProcessCluster.run(options) { cluster in
+                    try await cluster.startAndAwaitReady()
+                    // A file system with open files cannot become read-only, but a read-only mount can cover it.
+                    let change =
+                        reason == "is read-only"
+                        ? try await Executable.run("mount", ["--bind", "-o", "ro", folder, folder])
+                        : try await Executable.run("umount", ["-l", folder])
+                    try #require(change.exit == .code(0))
+                    #expect(await cluster.child(2)?.wait() == .code(70))
+                    #expect(cluster.log(2).contains { $0.contains(reason) && $0.contains("vencejo restore") })
+                    let client = try await cluster.client(0, alone: true) { $0.requestMilliseconds = 20_000 }
+                    for room in 0..<6 { _ = try await client.publish("disk:\(room)", Array("1".utf8)) }
+                    await client.close()
+                }
+            }
+            while try await Executable.run("umount", ["-l", folder]).exit == .code(0) {}
+        }
+
         private static func fill(_ cluster: ProcessCluster, ballast: String) async throws {
             try Data(count: 16 << 20).write(to: URL(fileURLWithPath: ballast))
             try await cluster.startAndAwaitReady()

@@ -33,6 +33,9 @@ struct Simulate: ParsableCommand {
     @Flag(help: "Restore one node's disk from images now and then, or start a second process from a copy.")
     var restoreDisks = false
 
+    @Flag(help: "In the end, restore most or all disks from images of different moments.")
+    var restoreMajority = false
+
     @Flag(help: "Add clients that come and go in rooms with presence.")
     var presence = false
 
@@ -49,8 +52,8 @@ struct Simulate: ParsableCommand {
     var twice = false
 
     func validate() throws {
-        if presence || schedule, liveness {
-            throw ValidationError("--presence and --schedule need runs in which all faults end")
+        if presence || schedule || restoreMajority, liveness {
+            throw ValidationError("--presence, --schedule and --restore-majority need runs in which all faults end")
         }
         if let plant, PlantedBug(rawValue: plant) == nil { throw ValidationError("no such bug: \(plant)") }
     }
@@ -61,6 +64,7 @@ struct Simulate: ParsableCommand {
             planted: plant.flatMap { PlantedBug(rawValue: $0) },
             changesLog: changeLog,
             restoresDisks: restoreDisks,
+            restoresMajority: restoreMajority,
             hasPresence: presence,
             hasSchedule: schedule,
             isTraced: trace

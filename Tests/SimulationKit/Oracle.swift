@@ -60,6 +60,8 @@ final class Oracle {
     /// How often each partition changed its owner.
     var ownerChanges: [Int]
     var acknowledged = 0
+    /// A majority has gone back in time, so terms and indices may be used again. Only the history is checked then.
+    var isRetired = false
 
     init(partitions: Int, keyPartitions: Int, nodes: Int) {
         let all = partitions + keyPartitions
@@ -84,6 +86,7 @@ final class Oracle {
 
     /// Log matching: an index and a term name one entry.
     func handedOut(_ item: StorageRequest.Item, _ node: SimulatedNode, simulation: Simulation) {
+        guard !isRetired else { return }
         let group = Int(item.group.rawValue)
         for entry in item.entries {
             let key = EntryKey(index: entry.index, term: entry.term)
@@ -110,6 +113,7 @@ final class Oracle {
 
     /// Bytes that came back from a disk are what was written.
     func check(_ entries: [Entry], of group: GroupID, at node: SimulatedNode, simulation: Simulation) {
+        guard !isRetired else { return }
         for entry in entries {
             let key = EntryKey(index: entry.index, term: entry.term)
             if known[Int(group.rawValue)][key] != entry {
@@ -149,6 +153,7 @@ final class Oracle {
     }
 
     func checkRecovery(_ node: SimulatedNode, _ recovery: Recovery, simulation: Simulation) {
+        guard !isRetired else { return }
         for group in promises[node.index].indices {
             let promise = promises[node.index][group]
             examined[node.index][group] = 0
@@ -199,6 +204,7 @@ final class Oracle {
     // MARK: Leaders and commitment
 
     func observe(_ message: RaftMessage, of group: GroupID, from node: SimulatedNode, simulation: Simulation) {
+        guard !isRetired else { return }
         switch message.body {
         case .append, .heartbeat, .snapshot: break
         default: return
@@ -255,7 +261,7 @@ final class Oracle {
 
     /// Takes in what the node's replicas believe to be committed.
     func examine(_ node: SimulatedNode, simulation: Simulation) {
-        guard node.isRunning else { return }
+        guard node.isRunning, !isRetired else { return }
         for group in references.indices { examine(node, GroupID(rawValue: UInt32(group)), simulation: simulation) }
     }
 
@@ -380,7 +386,7 @@ final class Oracle {
     /// An acknowledged publish is in the committed log, where the acknowledgement says.
     func acknowledge(_ message: UInt64, _ room: RoomName, _ at: Position, simulation: Simulation) {
         acknowledged += 1
-        guard let broker = simulation.nodes.first(where: \.isRunning)?.brokers.first else { return }
+        guard !isRetired, let broker = simulation.nodes.first(where: \.isRunning)?.brokers.first else { return }
         let partition = broker.partition(of: room)
         let id = GroupID(partition: partition)
         if self.message(room, at, partition) == nil {
@@ -416,6 +422,7 @@ final class Oracle {
     }
 
     func compare(_ node: SimulatedNode, _ partition: PartitionID, simulation: Simulation) {
+        guard !isRetired else { return }
         let id = GroupID(partition: partition)
         let group = Int(id.rawValue)
         let applied: LogIndex

@@ -4,6 +4,7 @@ import Primitives
 extension Simulation {
     /// Makes the clients that the seed's operations ask for. A new kind of client is added here.
     func makeClients() {
+        if options.restoresMajority { return addPlainPublishers() }
         let operations = swarm.operations
         var kinds: [Publisher.Kind] = []
         if operations.contains(.plainPublish) { kinds.append(.plain) }

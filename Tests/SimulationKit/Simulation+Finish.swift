@@ -50,6 +50,7 @@ extension Simulation {
         if options.hasPresence, !wait(.seconds(7), "presence is exact", { presenceIsExact }) { return }
         if let planner, !wait(.seconds(20), "scheduled messages are published", { planner.isServed }) { return }
         if options.changesLog, !changeLog() { return }
+        if options.restoresMajority, !turnMajorityBack() { return }
         readBack()
     }
 
@@ -285,6 +286,7 @@ extension Simulation {
         options.gapPolicy = .belowFloor
         // Where it must not, the oracle has said so.
         options.epochMayChange = true
+        options.epochMayKeepMessages = self.options.restoresMajority
         options.sessionsReadToEnd = true
         if swarm.operations.contains(.bestEffort) { options.bestEffortRooms = [history.rooms.number(of: "be:a")] }
         options.maximumViolationsPerName = 3

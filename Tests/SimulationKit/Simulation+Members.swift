@@ -27,7 +27,7 @@ extension Simulation {
     /// Most clusters begin with today's programs, the others with those of a former release.
     static func firstLevel(_ seed: UInt64, _ options: SimulationOptions) -> UInt16 {
         let newest = BrokerSettings.supportedFeatureLevel
-        guard !options.changesLog, !options.turnsBack else { return newest }
+        guard !options.changesLog, !options.turnsBack, !options.restoresMajority else { return newest }
         // What later levels assert would end the process before the checker finds a planted bug.
         guard options.planted == nil else { return 1 }
         var chance = Xoshiro256(seed: SplitMix64.mix(~seed))

@@ -367,9 +367,9 @@ extension Simulation {
         case .replicaAdded: sometimes.note(.replicaAdded)
         case .replicaRemoved: sometimes.note(.replicaRemoved)
         case .placementApplied(let epoch, _): if epoch > 1 { sometimes.note(.replaced) }
+        case .endsMayBeMissing(let partitions): reportedLosses.formUnion(partitions)
         case .lostOwnership, .controlLeader, .peerSuspected, .peerRecovered, .degraded, .restored, .joinRefused,
-            .recovered, .endsMayBeMissing, .replicaRemains, .partitionHot, .partitionCool, .loadUneven,
-            .loadEven,
+            .recovered, .replicaRemains, .partitionHot, .partitionCool, .loadUneven, .loadEven,
             .leadershipMoved, .clockWrong, .clockRight:
             break
         }

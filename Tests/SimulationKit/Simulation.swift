@@ -47,6 +47,8 @@ package final class Simulation {
     var mayLackKeys = false
     /// The replica whose log on disk has other bytes than it should (see `changeLog`).
     var changedLog: (node: NodeID, group: GroupID)?
+    /// The partitions of which a node has said that acknowledged entries may be missing.
+    var reportedLosses: Set<PartitionID> = []
     /// The feature level of the programs with which the cluster is founded.
     let firstLevel: UInt16
     /// A second process of the node whose disk may decay.

@@ -28,6 +28,9 @@ package struct SimulationOptions: Sendable {
     /// Disks are restored from images now and then, several at a time, or a second process starts from such an image.
     package var restoresDisks = false
     var turnsBack: Bool { restoresDisks || planted == .trustOldDisk || planted == .trustCopy }
+    /// When the cluster is well again, most or all of its machines are restored from images of different moments.
+    /// Acknowledged messages may be lost then, but only with a report and a new epoch. There are only publishers.
+    package var restoresMajority = false
     /// Clients come and go in rooms with presence, which must be exact in the end. Not for liveness runs, whose feature
     /// level may stay too low.
     package var hasPresence = false
@@ -43,6 +46,7 @@ package struct SimulationOptions: Sendable {
         planted: PlantedBug? = nil,
         changesLog: Bool = false,
         restoresDisks: Bool = false,
+        restoresMajority: Bool = false,
         hasPresence: Bool = false,
         hasSchedule: Bool = false,
         isTraced: Bool = false
@@ -51,6 +55,7 @@ package struct SimulationOptions: Sendable {
         self.hasSchedule = hasSchedule
         self.changesLog = changesLog
         self.restoresDisks = restoresDisks
+        self.restoresMajority = restoresMajority
         self.isLiveness = isLiveness
         self.planted = planted
         self.isTraced = isTraced
@@ -62,6 +67,7 @@ package struct SimulationOptions: Sendable {
         if isLiveness { command += " --liveness" }
         if changesLog { command += " --change-log" }
         if restoresDisks { command += " --restore-disks" }
+        if restoresMajority { command += " --restore-majority" }
         if hasPresence { command += " --presence" }
         if hasSchedule { command += " --schedule" }
         if let planted { command += " --plant \(planted.rawValue)" }

@@ -72,6 +72,8 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case severalTurnedBack = "a disk went back in time before another one had caught up"
     case lossToldAtStart = "a node learned from another one that its disk went back, before it had brokers"
     case lossToldLater = "a node learned from another one that its disk went back, and ended"
+    case lossReported = "a majority went back in time, and what was lost was reported"
+    case lossAverted = "a majority went back in time, and the others had everything"
     case caughtUp = "a node whose disk went back in time caught up"
     case copyRefused = "a process on a copied disk was refused"
     case copyTookOver = "a process on a copied disk took the place of its original"

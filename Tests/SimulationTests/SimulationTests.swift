@@ -5,20 +5,19 @@ import Testing
 
 /// The whole cluster under faults, each run determined by its seed. `VENCEJO_SEED` runs one seed only,
 /// `VENCEJO_SIMULATION_SEEDS` sets how many.
-@Suite("Simulation", .serialized, .ownThread(nice: 15))
+@Suite("Simulation", .serialized)
 struct SimulationTests {
-    /// Runs seeds on two threads.
+    /// Runs seeds on two threads, which leave the processors to tests that wait for something.
     static func run(_ seeds: [UInt64], _ options: SimulationOptions) async -> [SimulationResult] {
-        await withTaskGroup(of: SimulationResult.self) { group in
-            var results: [SimulationResult] = []
-            var rest = seeds[...]
-            for seed in rest.prefix(2) { group.addTask { Simulation(seed: seed, options: options).run() } }
-            rest = rest.dropFirst(2)
-            while let result = await group.next() {
-                results.append(result)
-                if let seed = rest.popFirst() { group.addTask { Simulation(seed: seed, options: options).run() } }
+        let threads = [ThreadExecutor(nice: 5), ThreadExecutor(nice: 5)]
+        defer { for thread in threads { thread.stop() } }
+        return await withTaskGroup(of: SimulationResult.self) { group in
+            for (number, seed) in seeds.enumerated() {
+                group.addTask(executorPreference: threads[number % 2]) {
+                    Simulation(seed: seed, options: options).run()
+                }
             }
-            return results.sorted { $0.seed < $1.seed }
+            return await group.reduce(into: []) { $0.append($1) }.sorted { $0.seed < $1.seed }
         }
     }
 
@@ -42,10 +41,10 @@ struct SimulationTests {
         guard seeds.count >= 200 else { return }
         // The runs must have met what they are there for.
         #expect(acknowledged > 100 * seeds.count)
-        // These belong to `changedLog` and `restoredDisks`.
+        // These belong to `changedLog`, `restoredDisks` and `restoredMajority`.
         let elsewhere: [Sometimes] = [
             .changedLogReplaced, .turnedBack, .caughtUp, .copyRefused, .copyTookOver, .severalTurnedBack,
-            .lossToldAtStart, .lossToldLater,
+            .lossToldAtStart, .lossToldLater, .lossReported, .lossAverted,
         ]
         for event in seen.missing where !elsewhere.contains(event) {
             Issue.record("never in \(seeds.count) seeds: \(event.rawValue)")
@@ -92,6 +91,16 @@ struct SimulationTests {
         #expect(seen[.turnedBack] > seeds.count / 4 && seen[.caughtUp] > 0 && seen[.oldFile] > 0)
         #expect(seen[.copyRefused] > 0 && seen[.copyTookOver] > 0)
         #expect(seen[.severalTurnedBack] > 0 && seen[.lossToldAtStart] > 0 && seen[.lossToldLater] > 0)
+    }
+
+    @Test("when most disks go back in time, messages are only lost with a report, and no position is used twice")
+    func restoredMajority() async {
+        var seen = SometimesCounts()
+        for result in await SimulationTests.run(SimulationTests.seeds(12), SimulationOptions(restoresMajority: true)) {
+            #expect(result.isGood, "\(result.report)")
+            seen.merge(result.sometimes)
+        }
+        #expect(seen[.lossReported] > 0 && seen[.lossAverted] > 0)
     }
 
     @Test("after faults, presence is exact, no join lacks its leave, and each scheduled message was published once")
