@@ -24,6 +24,8 @@ let common: [SwiftSetting] =
     // Exclusivity is checked in debug builds, where the tests run; in release it costs 2 to 3 % of a publish.
     // Optimizing across modules saves a fifth of the time of GET and XADD.
     + unsafe(["-enforce-exclusivity=unchecked", "-cross-module-optimization"], .release)
+    // Lets the linker drop the functions that nobody calls, and keep one of those that have the same machine code.
+    + unsafe(["-Xfrontend", "-function-sections", "-Xfrontend", "-internalize-at-link"], .release)
     + (warningsAsErrors ? [.treatAllWarnings(as: .error)] : [])
 
 // The program that is shipped needs no Swift on its machine, and calls into the language's runtime directly, which

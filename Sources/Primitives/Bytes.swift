@@ -27,6 +27,8 @@ public struct StaticStringName: Equatable, Sendable, ExpressibleByStringLiteral,
 }
 
 /// Appends little-endian integers, varints and length-prefixed bytes to a reusable array.
+///
+/// Varints are not inlined. An encoder with thirty of their loops takes the optimizer more than ten seconds.
 public struct ByteWriter {
     @usableFromInline package var bytes: [UInt8]
 
@@ -47,7 +49,8 @@ public struct ByteWriter {
     }
 
     /// LEB128, as in Protocol Buffers: seven bits a byte, low bits first.
-    @inlinable package mutating func writeVarint(_ value: UInt64) {
+    @usableFromInline @inline(never)
+    package mutating func writeVarint(_ value: UInt64) {
         var rest = value
         while rest >= 0x80 {
             bytes.append(UInt8(truncatingIfNeeded: rest) | 0x80)
@@ -62,19 +65,22 @@ public struct ByteWriter {
     @inlinable package mutating func writeRaw(_ content: UnsafeRawBufferPointer) { bytes.append(contentsOf: content) }
 
     /// Writes a varint length, then the bytes.
-    @inlinable package mutating func writeBytes(_ content: [UInt8]) {
+    @usableFromInline @inline(never)
+    package mutating func writeBytes(_ content: [UInt8]) {
         writeVarint(UInt64(content.count))
         bytes.append(contentsOf: content)
     }
 
     /// Writes a varint length, then the bytes.
-    @inlinable package mutating func writeBytes(_ content: ArraySlice<UInt8>) {
+    @usableFromInline @inline(never)
+    package mutating func writeBytes(_ content: ArraySlice<UInt8>) {
         writeVarint(UInt64(content.count))
         bytes.append(contentsOf: content)
     }
 
     /// Writes a varint length, then the text as UTF-8.
-    @inlinable package mutating func writeString(_ text: String) {
+    @usableFromInline @inline(never)
+    package mutating func writeString(_ text: String) {
         let utf8 = text.utf8
         writeVarint(UInt64(utf8.count))
         bytes.append(contentsOf: utf8)
@@ -131,6 +137,12 @@ public struct ByteReader {
     }
 
     @inlinable package mutating func readVarint() throws(DecodeError) -> UInt64 {
+        guard position < base.count, base[position] < 0x80 else { return try readLongVarint() }
+        defer { position += 1 }
+        return UInt64(base[position])
+    }
+
+    @usableFromInline @inline(never) mutating func readLongVarint() throws(DecodeError) -> UInt64 {
         var value: UInt64 = 0
         var shift: UInt64 = 0
         while true {
@@ -163,7 +175,8 @@ public struct ByteReader {
         return UnsafeRawBufferPointer(rebasing: base[position..<(position + count)])
     }
 
-    @inlinable package mutating func readBytes(
+    @usableFromInline @inline(never)
+    package mutating func readBytes(
         limit: Int,
         _ field: StaticStringName = "bytes"
     ) throws(DecodeError) -> [UInt8] {
@@ -171,7 +184,8 @@ public struct ByteReader {
         return [UInt8](try readRaw(count: count))
     }
 
-    @inlinable package mutating func readString(
+    @usableFromInline @inline(never)
+    package mutating func readString(
         limit: Int,
         _ field: StaticStringName = "string"
     ) throws(DecodeError) -> String {
