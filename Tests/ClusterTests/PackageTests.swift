@@ -19,6 +19,8 @@ extension RealProcesses {
                 let made = try await Executable.run(
                     Checkout.root + "/.ci/package",
                     ["--program", try Executable.vencejo(), packages],
+                    // xz would take a minute for a debug build.
+                    environment: Executable.environment(["DPKG_DEB_COMPRESSOR_TYPE": "none"]),
                     within: 120
                 )
                 #expect(made.exit == .code(0), "\(made.lines)")

@@ -44,8 +44,8 @@ struct SourceFile: Sendable {
 
     init(path: String, text: String) {
         self.path = path
-        lines = text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
-        code = SourceFile.code(of: text).split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
+        lines = text.components(separatedBy: "\n")
+        code = SourceFile.code(of: text).components(separatedBy: "\n")
     }
 
     /// `Sources/Raft/Raft.swift` -> `Raft`, `bench/main.swift` -> `bench`, `Tests/RaftTests/X.swift` -> `RaftTests`.
@@ -57,6 +57,7 @@ struct SourceFile: Sendable {
     /// Imported modules with their line numbers.
     var imports: [(module: String, line: Int)] {
         code.enumerated().compactMap { index, line in
+            guard strstr(line, "import") != nil else { return nil }
             let words = line.split(separator: " ")
             guard let position = words.firstIndex(of: "import"), position + 1 < words.count,
                 words[..<position].allSatisfy({ $0.hasPrefix("@") || ["public", "package", "internal"].contains($0) })
@@ -67,60 +68,67 @@ struct SourceFile: Sendable {
         }
     }
 
+    private typealias Bytes = ArraySlice<UInt8>
+    private static let (newline, quote, hash) = (UInt8(ascii: "\n"), UInt8(ascii: "\""), UInt8(ascii: "#"))
+    private static let (slash, star) = (UInt8(ascii: "/"), UInt8(ascii: "*"))
+
     /// Blanks comments and string contents, keeping the lines. Interpolations are blanked with their string.
     static func code(of text: String) -> String {
-        var result = ""
-        var rest = Substring(text)
-        var blockDepth = 0
-        while let character = rest.first {
-            if blockDepth > 0 {
-                if rest.hasPrefix("*/") || rest.hasPrefix("/*") {
-                    blockDepth += rest.hasPrefix("/*") ? 1 : -1
-                    rest = rest.dropFirst(2)
-                } else {
-                    if character == "\n" { result.append(character) }
-                    rest = rest.dropFirst()
-                }
-            } else if rest.hasPrefix("//") {
-                rest = rest.drop { $0 != "\n" }
-            } else if rest.hasPrefix("/*") {
-                blockDepth = 1
-                rest = rest.dropFirst(2)
-            } else if character == "\"" || (character == "#" && opensString(rest)) {
+        var result: [UInt8] = []
+        var rest = Array(text.utf8)[...]
+        while !rest.isEmpty {
+            // Without optimization, only this is quick enough for megabytes.
+            let plain = rest.withUnsafeBufferPointer { count(of: $0, before: "/\"#") }
+            result += rest.prefix(plain)
+            rest = rest.dropFirst(plain)
+            if rest.starts(with: [slash, slash]) {
+                rest = rest.dropFirst(rest.withUnsafeBufferPointer { count(of: $0, before: "\n") })
+            } else if rest.starts(with: [slash, star]) {
+                rest = skipComment(rest, into: &result)
+            } else if rest.first(where: { $0 != hash }) == quote {
                 rest = skipString(rest, into: &result)
-            } else {
-                result.append(character)
-                rest = rest.dropFirst()
+            } else if let byte = rest.popFirst() {
+                result.append(byte)
             }
         }
-        return result
+        return String(decoding: result, as: UTF8.self)
     }
 
-    private static func opensString(_ text: Substring) -> Bool { text.drop { $0 == "#" }.first == "\"" }
+    private static func count(of bytes: UnsafeBufferPointer<UInt8>, before stops: String) -> Int {
+        stops.utf8.reduce(bytes.count) { count, stop in
+            guard let start = bytes.baseAddress, let found = memchr(start, Int32(stop), count) else { return count }
+            return UnsafeRawPointer(found) - UnsafeRawPointer(start)
+        }
+    }
 
-    private static func skipString(_ text: Substring, into result: inout String) -> Substring {
-        let hashes = String(text.prefix { $0 == "#" })
+    private static func skipComment(_ text: Bytes, into result: inout [UInt8]) -> Bytes {
+        var rest = text.dropFirst(2)
+        while let byte = rest.first, !rest.starts(with: [star, slash]) {
+            if byte == newline { result.append(byte) }
+            rest = rest.starts(with: [slash, star]) ? skipComment(rest, into: &result) : rest.dropFirst()
+        }
+        return rest.dropFirst(2)
+    }
+
+    private static func skipString(_ text: Bytes, into result: inout [UInt8]) -> Bytes {
+        let hashes = text.prefix { $0 == hash }
         var rest = text.dropFirst(hashes.count)
-        let quote = rest.hasPrefix("\"\"\"") ? "\"\"\"" : "\""
-        rest = rest.dropFirst(quote.count)
-        let end = quote + hashes
-        let escape = "\\" + hashes
-        result += "\"\""
-        while let character = rest.first {
-            if rest.hasPrefix(escape) {
+        let quotes = rest.starts(with: [quote, quote, quote]) ? [quote, quote, quote] : [quote]
+        rest = rest.dropFirst(quotes.count)
+        let end = quotes + hashes
+        let escape = [UInt8(ascii: "\\")] + hashes
+        result += [quote, quote]
+        while let byte = rest.first {
+            if byte == escape[0], rest.starts(with: escape) {
                 rest = rest.dropFirst(escape.count)
                 // An interpolation may hold a string of its own.
-                if rest.first == "(" {
-                    rest = skipInterpolation(rest)
-                } else {
-                    rest = rest.dropFirst()
-                }
-            } else if rest.hasPrefix(end) {
+                rest = rest.first == UInt8(ascii: "(") ? skipInterpolation(rest) : rest.dropFirst()
+            } else if byte == quote, rest.starts(with: end) {
                 return rest.dropFirst(end.count)
             } else {
-                if character == "\n" {
-                    if quote.count == 1 { return rest }
-                    result.append(character)
+                if byte == newline {
+                    if quotes.count == 1 { return rest }
+                    result.append(byte)
                 }
                 rest = rest.dropFirst()
             }
@@ -128,15 +136,15 @@ struct SourceFile: Sendable {
         return rest
     }
 
-    private static func skipInterpolation(_ text: Substring) -> Substring {
+    private static func skipInterpolation(_ text: Bytes) -> Bytes {
         var rest = text.dropFirst()
         var depth = 1
-        var ignored = ""
-        while depth > 0, let character = rest.first {
-            if character == "\"" {
+        var ignored: [UInt8] = []
+        while depth > 0, let byte = rest.first {
+            if byte == quote {
                 rest = skipString(rest, into: &ignored)
             } else {
-                depth += character == "(" ? 1 : character == ")" ? -1 : 0
+                depth += byte == UInt8(ascii: "(") ? 1 : byte == UInt8(ascii: ")") ? -1 : 0
                 rest = rest.dropFirst()
             }
         }
