@@ -211,6 +211,7 @@ import Testing
             }
             let port = listener.port
             let first = try RawSocket(port: port)
+            require(eventually { log.value == 1 }, orExit: 16)
             // Fill the table up to the limit, then leave room for eight clients and four of their server's sides.
             var limit = rlimit(rlim_cur: 512, rlim_max: 512)
             require(setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0, orExit: 10)
@@ -219,8 +220,12 @@ import Testing
             require(filler.count > 20, orExit: 15)
             for descriptor in filler.suffix(12) { close(descriptor) }
             // The loop is held meanwhile: it would use up the clients' share, too.
-            let isHeld = Atomic<Bool>(true)
-            shards[0].loop.execute { while isHeld.load(ordering: .acquiring) { usleep(1000) } }
+            let isHeld = Atomic<Bool>(false)
+            shards[0].loop.execute {
+                isHeld.store(true, ordering: .releasing)
+                while isHeld.load(ordering: .acquiring) { usleep(1000) }
+            }
+            require(eventually { isHeld.load(ordering: .acquiring) }, orExit: 17)
             var clients: [RawSocket] = []
             for _ in 0..<8 { clients.append(try RawSocket(port: port)) }
             isHeld.store(false, ordering: .releasing)
