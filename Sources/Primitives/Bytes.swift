@@ -28,7 +28,7 @@ public struct StaticStringName: Equatable, Sendable, ExpressibleByStringLiteral,
 
 /// Appends little-endian integers, varints and length-prefixed bytes to a reusable array.
 ///
-/// Varints are not inlined. An encoder with thirty of their loops takes the optimizer more than ten seconds.
+/// Varints are not inlined. The optimizer is very slow on an encoder with many of their loops.
 public struct ByteWriter {
     @usableFromInline package var bytes: [UInt8]
 
