@@ -13,10 +13,12 @@ struct Append {
     var key: ArraySlice<UInt8>
     var body: ArraySlice<UInt8>
     var deadline: Instant
-    /// Its idempotency key was checked and is new.
-    var isChecked = false
+    /// Its idempotency key is new, and until then no other node will append a message with it.
+    var reservedUntil = Instant.zero
     /// The position in the stream, once it is known.
     var position: Position?
+
+    func isSame(as other: Append) -> Bool { hub == other.hub && token == other.token }
 }
 
 /// Guaranteed publishes, which become entries of streams.
@@ -59,22 +61,7 @@ extension Backplane {
         guard isUp, room.returned.isEmpty, !room.isChecking, !room.appends.isEmpty else { return }
         guard room.state == .open else { return open(room) }
         while let first = room.appends.first {
-            if !first.key.isEmpty, !first.isChecked {
-                room.isChecking = true
-                publish(
-                    .check(first),
-                    RESPCommand(
-                        "SET",
-                        RESPArgument(names.message(first.key, in: room.name)),
-                        "-",
-                        "NX",
-                        "GET",
-                        "PX",
-                        RESPArgument(settings.idempotencyWindow.milliseconds)
-                    )
-                )
-                return
-            }
+            if !first.key.isEmpty, first.reservedUntil <= now { return check(first, room) }
             room.appends.removeFirst()
             room.inFlight += 1
             send(first, room)
@@ -165,74 +152,7 @@ extension Backplane {
         return Array(found.prefix { $0.publication.timestamp <= limit })
     }
 
-    /// Handles the answer about an idempotency key. Null means that the key is new and now reserved. A position means
-    /// that the message is in the stream already. With any other answer, the key was reserved without a position, so
-    /// the stream has to be searched.
-    func checked(_ append: Append, _ value: RESPValue) {
-        guard let row = roomIndex[append.room], let room = rooms[row], room.isChecking, !room.appends.isEmpty else {
-            return
-        }
-        if value == .null { return settle(room, duplicateOf: nil) }
-        if let id = StreamID(value) { return settle(room, duplicateOf: room.position(at: id)) }
-        if value.isBusy {
-            room.isChecking = false
-            return postpone(room)
-        }
-        if let error = value.errorText {
-            room.isChecking = false
-            room.appends.removeFirst()
-            refuse(append, error)
-            return pump(room)
-        }
-        search(room, for: append)
-    }
-
-    func search(_ room: StreamRoom, for append: Append) {
-        pool(
-            .search(append),
-            [
-                RESPCommand("XREVRANGE", RESPArgument(room.key), "+", "-", "COUNT", "512"),
-                RESPCommand("PTTL", RESPArgument(names.message(append.key, in: room.name))),
-            ]
-        )
-    }
-
-    /// The time that the append of whoever has reserved an idempotency key may take to reach the stream.
-    private static let reservationPatience = Interval.seconds(1)
-
-    func searched(_ append: Append, _ values: [RESPValue]?) {
-        guard let row = roomIndex[append.room], let room = rooms[row], room.isChecking, !room.appends.isEmpty,
-            room.appends[0].token == append.token
-        else { return }
-        guard let entries = values?.first?.elements else {
-            room.isChecking = false
-            room.appends.removeFirst()
-            finish(append, .failure(.timeout))
-            return pump(room)
-        }
-        if let found = entries.lazy.compactMap(StreamEntry.init).first(where: { $0.key == Array(append.key) }) {
-            return settle(room, duplicateOf: room.position(at: found.id))
-        }
-        // After a failover, all nodes send what has waited at the same moment. Example: a publisher has repeated its
-        // message at another node, which finds the key that the first node has reserved a moment ago.
-        let left = values?.dropFirst().first?.number ?? 0
-        let age = Int64(settings.idempotencyWindow.milliseconds) - left
-        if age < Int64(Backplane.reservationPatience.milliseconds) {
-            room.isSearchDue = true
-        } else {
-            settle(room, duplicateOf: nil)
-        }
-    }
-
-    private func settle(_ room: StreamRoom, duplicateOf position: Position?) {
-        room.isChecking = false
-        if let position {
-            finish(room.appends.removeFirst(), .success(.duplicate(position)))
-        } else {
-            room.appends[0].isChecked = true
-        }
-        pump(room)
-    }
+    // MARK: Answers
 
     /// Handles the answer to an XADD.
     func appended(_ append: Append, _ value: RESPValue) {
@@ -252,7 +172,10 @@ extension Backplane {
         } else {
             refuse(append, value.errorText ?? "an unknown answer to XADD")
         }
-        guard room.inFlight == 0, !room.returned.isEmpty else { return }
+        guard room.inFlight == 0 else { return }
+        guard !room.returned.isEmpty else { return searchIfDue(room) }
+        // The check concerns an append that is no longer the first.
+        room.endCheck()
         room.appends = Deque(room.returned) + room.appends
         room.returned.removeAll()
         room.state = .closed
@@ -260,14 +183,14 @@ extension Backplane {
     }
 
     /// Redis takes no messages, for example because it has no memory left.
-    private func refuse(_ append: Append, _ reason: String) {
+    func refuse(_ append: Append, _ reason: String) {
         lastRefusal = (reason, now)
         emit(.refused(reason))
         finish(append, .failure(.refusedByRedis(reason)))
     }
 
     /// A script blocks the server and nothing was done. Tries again a little later.
-    private func postpone(_ room: StreamRoom) {
+    func postpone(_ room: StreamRoom) {
         room.state = .closed
         room.retryAt = now + Backplane.busyPause
     }
@@ -293,10 +216,14 @@ extension Backplane {
 
     // MARK: WAIT
 
-    /// Sends one WAIT for all appends of this turn. Call it at the end of each turn.
+    /// Sends one WAIT for all appends since the last one. Call it at the end of each turn.
+    ///
+    /// A WAIT holds up all that follows it. Only one is under way, so that an append reaches the stream within one
+    /// `waitTimeout`, also when no replica answers.
     package func settle() {
-        guard hasUnwaitedAppends else { return }
+        guard hasUnwaitedAppends, !isWaitingForReplicas else { return }
         hasUnwaitedAppends = false
+        isWaitingForReplicas = true
         writerReplies.append(.wait)
         outbox.append(
             .send(
@@ -314,6 +241,7 @@ extension Backplane {
     /// Handles the answer to a WAIT. All appends before it are already answered, because the connection answers in
     /// order.
     func waited(_ value: RESPValue) {
+        isWaitingForReplicas = false
         let isReplicated = (value.number ?? 0) >= Int64(settings.waitReplicas)
         let batch = awaitsReplicas
         awaitsReplicas.removeAll()

@@ -417,10 +417,7 @@ extension Backplane {
                 open(room)
             }
             if isUp, room.isRead { refreshExpiry(room) }
-            if isUp, room.isSearchDue, let first = room.appends.first {
-                room.isSearchDue = false
-                search(room, for: first)
-            }
+            searchIfDue(room)
             while let first = room.appends.first, first.deadline <= now, !room.isChecking {
                 finish(room.appends.removeFirst(), .failure(.noQuorum))
             }
@@ -447,6 +444,7 @@ extension Backplane {
     /// effect.
     func loseStreams() {
         hasUnwaitedAppends = false
+        isWaitingForReplicas = false
         var unknown = awaitsReplicas
         awaitsReplicas.removeAll()
         for case .append(let append) in publisherReplies { unknown.append(append) }
@@ -456,12 +454,11 @@ extension Backplane {
         for case let room? in rooms {
             room.state = .closed
             room.inFlight = 0
-            room.isChecking = false
-            room.isSearchDue = false
+            room.endCheck()
             room.appends = Deque(room.returned) + room.appends
             room.returned.removeAll()
             // The next master may not know the keys that were reserved.
-            for index in room.appends.indices { room.appends[index].isChecked = false }
+            for index in room.appends.indices { room.appends[index].reservedUntil = .zero }
             guard link.isFallback else { continue }
             for append in room.appends { finish(append, .failure(.noQuorum)) }
             room.appends.removeAll()

@@ -50,6 +50,7 @@ package final class Backplane {
     var isTrimming = false
     var awaitsReplicas: [Append] = []
     var hasUnwaitedAppends = false
+    var isWaitingForReplicas = false
 
     // The server's history (see `Backplane+History`).
     var history = ServerHistory()

@@ -51,6 +51,11 @@ package struct RedisNames: Sendable {
         start + Array("message:\(room.count):".utf8) + room.bytes + [UInt8(ascii: ":")] + id
     }
 
+    /// Exists while a node takes over the reservation of a message id that somebody else has not used.
+    package func claim(_ id: some Sequence<UInt8>, in room: RoomName) -> [UInt8] {
+        start + Array("claim:\(room.count):".utf8) + room.bytes + [UInt8(ascii: ":")] + id
+    }
+
     package var messagePattern: [UInt8] { glob("message:") }
 
     /// The room and the idempotency key of a key that `message` has made.

@@ -114,7 +114,7 @@ struct TroubleTests {
         try await Server.redis.run { server in
             let rules = [
                 "~chat_system:*", "&chat_system*", "+@pubsub", "+@stream", "+@connection", "+@transaction", "+set",
-                "+mget", "+pexpire", "+wait", "+role", "+info", "+config|get",
+                "+mget", "+pexpire", "+pttl", "+wait", "+role", "+info", "+config|get",
             ]
             let user = ["ACL", "SETUSER", "node", "on", ">pw"] + rules + (hasPattern ? ["&chat_system:*"] : [])
             #expect(try server.command(user).contains("OK"))

@@ -6,165 +6,6 @@ import RedisBackplane
 import Rooms
 import Testing
 
-/// A backplane whose connections are the test itself.
-private final class Scene {
-    let core: Backplane
-    var now = Instant(nanoseconds: 1_000_000_000)
-    private var directives: [BackplaneDirective] = []
-
-    init(_ change: (inout BackplaneSettings) -> Void = { _ in }) {
-        var settings = BackplaneSettings()
-        settings.namespaces = NamespaceTable([
-            NamespacePolicy(prefix: Array("best:".utf8), deliveryClass: .bestEffort),
-            NamespacePolicy(prefix: Array("ws_".utf8), deliveryClass: .bestEffort),
-            NamespacePolicy(deliveryClass: .guaranteed, retentionCount: 5),
-        ])
-        change(&settings)
-        core = Backplane(settings: settings, now: now, wall: 1000)
-    }
-
-    func step(_ milliseconds: UInt64 = 0) {
-        now = now + .milliseconds(milliseconds)
-        core.advance(now: now, wall: 1000)
-        core.tick()
-    }
-
-    private func take() { directives += core.outbox; core.outbox = [] }
-
-    /// Commands sent on a dedicated connection since the last call, as text.
-    func sent(_ connection: BackplaneConnection) -> [String] {
-        take()
-        return extract { directive in
-            guard case .send(connection, let command, _) = directive else { return nil }
-            return command.arguments.map { String(decoding: $0.bytes, as: UTF8.self) }.joined(separator: " ")
-        }
-    }
-
-    func pooled() -> [(UInt64, [String])] {
-        take()
-        return extract { directive in
-            guard case .pool(let id, let commands) = directive else { return nil }
-            return (
-                id,
-                commands.map { $0.arguments.map { String(decoding: $0.bytes, as: UTF8.self) }.joined(separator: " ") }
-            )
-        }
-    }
-
-    func told() -> [HubMessage] {
-        take()
-        return extract { directive in
-            guard case .hub(_, let message) = directive else { return nil }
-            return message
-        }
-    }
-
-    func events() -> [BackplaneEvent] {
-        take()
-        return extract { directive in
-            guard case .event(let event) = directive else { return nil }
-            return event
-        }
-    }
-
-    func disconnects() -> [String] {
-        take()
-        return extract { directive in
-            guard case .disconnect(let reason) = directive else { return nil }
-            return reason
-        }
-    }
-
-    private func extract<Value>(_ pick: (BackplaneDirective) -> Value?) -> [Value] {
-        var found: [Value] = []
-        directives.removeAll { directive in
-            guard let value = pick(directive) else { return false }
-            found.append(value)
-            return true
-        }
-        return found
-    }
-
-    /// Up to the moment when every subscription is confirmed.
-    func connect() {
-        step(60_000)
-        core.onConnected(readers: [77])
-        tellHistory()
-        confirm()
-        _ = events()
-        for (id, _) in pooled() { core.onPoolReply(id, nil) }
-        _ = sent(.publisher)
-    }
-
-    /// What the server says of itself before anything else.
-    func tellHistory() {
-        for command in sent(.publisher) {
-            let section = ["INFO server": "run_id:1", "INFO replication": "role:master\r\nmaster_replid:h"][command]
-            core.onReply(.publisher, text(section ?? "yes"))
-        }
-    }
-
-    func confirm() {
-        for command in sent(.subscriber) {
-            let parts = command.split(separator: " ").map(String.init)
-            for name in parts.dropFirst() {
-                core.onSubscriber(.push([text(parts[0].lowercased()), text(name), .integer(1)]))
-            }
-        }
-    }
-
-    func message(_ channel: String, _ payload: String) {
-        core.onSubscriber(.push([text("message"), text(channel), text(payload)]))
-    }
-
-    func open(epoch: UInt64, first: UInt64 = 1, next: UInt64) {
-        for (id, commands) in pooled() where commands.first?.contains("MKSTREAM") == true {
-            core.onPoolReply(id, head(epoch: epoch, first: first, next: next))
-        }
-    }
-
-    func head(epoch: UInt64, first: UInt64, next: UInt64) -> [RESPValue] {
-        [
-            .error("BUSYGROUP Consumer Group name already exists"),
-            .array([
-                .map([text("name"), text("vencejo"), text("last-delivered-id"), text("\(epoch)-0")]),
-                .map([text("name"), text("history:h"), text("last-delivered-id"), text("\(epoch)-0")]),
-            ]),
-            .map([
-                text("last-generated-id"), text(next > 1 ? "\(epoch)-\(next - 2)" : "0-0"), text("first-entry"),
-                next > first ? .array([text("\(epoch)-\(first - 1)"), .array([])]) : .null,
-            ]),
-        ]
-    }
-
-    func entry(_ epoch: UInt64, _ offset: UInt64, _ data: String = "1") -> RESPValue {
-        .array([text("\(epoch)-\(offset - 1)"), .array([text("data"), text(data), text("time"), text("5")])])
-    }
-}
-
-private func text(_ text: String) -> RESPValue { .bulk(Array(text.utf8)) }
-private let partition = PartitionID(0)
-private func body(_ text: String) -> ArraySlice<UInt8> { MessageBody(payload: Array(text.utf8)[...]).encoded()[...] }
-private func token(_ number: UInt64) -> RequestToken {
-    RequestToken(session: SessionID(slot: 1, generation: 1), command: number)
-}
-private func publish(_ room: String, _ number: UInt64, key: String = "", deadline: Instant = .distantFuture)
-    -> RoomRequest
-{
-    let command = PublishCommand(room: RoomName(room), idempotencyKey: Array(key.utf8)[...], body: body("\(number)"))
-    let bytes = command.encoded()[...]
-    return .publish(hub: 1, token(number), partition, command: bytes, deadline: deadline, isCounted: false)
-}
-private func payloads(_ messages: [HubMessage]) -> [String] {
-    messages.flatMap { message -> [String] in
-        guard case .publications(_, _, let publications) = message else { return [] }
-        return publications.map { publication in
-            let body = try? MessageBody(decoding: publication.body)
-            return String(decoding: body?.payload ?? [], as: UTF8.self)
-        }
-    }
-}
-
 @Suite struct BackplanePubSubTests {
     @Test("both the prefix and prefix:* are subscribed; a message comes once, the publisher's own node included")
     func subscribe() {
@@ -515,11 +356,11 @@ private func payloads(_ messages: [HubMessage]) -> [String] {
         _ = scene.sent(.publisher)
         scene.core.receive(publish("r", 4, key: "k"))
         scene.core.onReply(.publisher, text("-"))
-        let search = scene.pooled().first { $0.1.first?.hasPrefix("XREVRANGE") == true }
+        let search = scene.pooled().first { $0.1.contains { $0.hasPrefix("XREVRANGE") } }
         let found = RESPValue.array([
             text("50-6"), .array([text("data"), text("1"), text("id"), text("k")]),
         ])
-        scene.core.onPoolReply(search?.0 ?? 0, [.array([found])])
+        scene.core.onPoolReply(search?.0 ?? 0, [.simple("OK"), .array([found]), .integer(299_000)])
         guard case .published(_, .success(.duplicate(let other)))? = scene.told().first else {
             return #expect(Bool(false))
         }
@@ -537,10 +378,11 @@ private func payloads(_ messages: [HubMessage]) -> [String] {
             _ = scene.sent(.publisher)
             scene.core.onReply(.publisher, text("-"))
         }
-        func answer(_ entries: [RESPValue], left: Int64) {
-            for (id, commands) in scene.pooled() where commands.first?.hasPrefix("XREVRANGE") == true {
+        func answer(_ entries: [RESPValue], left: Int64, isClaimed: Bool = false) {
+            for (id, commands) in scene.pooled() where commands.contains(where: { $0.hasPrefix("XREVRANGE") }) {
+                #expect(commands.first == "SET chat_system:claim:1:r:k - NX PX 1000")
                 #expect(commands.last == "PTTL chat_system:message:1:r:k")
-                scene.core.onPoolReply(id, [.array(entries), .integer(left)])
+                scene.core.onPoolReply(id, [isClaimed ? .null : .simple("OK"), .array(entries), .integer(left)])
             }
         }
         begin()
@@ -554,8 +396,77 @@ private func payloads(_ messages: [HubMessage]) -> [String] {
         #expect(position.offset == 7)
         // Whoever reserved this one has not come to the end.
         begin()
-        answer([], left: 298_000)
+        answer([], left: 298_000, isClaimed: true)
+        #expect(scene.sent(.publisher).isEmpty, "another node sends it again")
+        scene.step(100)
+        _ = scene.sent(.publisher)
+        answer([], left: 297_900)
         #expect(scene.sent(.publisher).map { String($0.prefix(4)) } == ["XADD"])
+    }
+
+    @Test("a repeat waits for the first attempt of its own node, however long that takes")
+    func repeatedAtOneNode() {
+        // Appends have a connection of their own, and checks overtake them.
+        let scene = Scene { $0.waitReplicas = 1 }
+        func isSearching() -> Bool { scene.pooled().flatMap(\.1).contains { $0.hasPrefix("XREVRANGE") } }
+        scene.connect()
+        scene.core.receive(publish("r", 1, key: "k"))
+        scene.core.receive(publish("r", 2, key: "k"))
+        scene.open(epoch: 50, next: 1)
+        scene.core.onReply(.publisher, .null)
+        scene.core.onReply(.publisher, text("-"))
+        scene.step(100)
+        #expect(scene.sent(.writer).count == 1 && !isSearching())
+        scene.core.onReply(.writer, text("50-0"))
+        #expect(isSearching())
+    }
+
+    @Test("appends do not pile up behind WAITs that no replica answers")
+    func oneWait() {
+        let scene = Scene { $0.waitReplicas = 1 }
+        func commands() -> [String] {
+            scene.core.settle()
+            return scene.sent(.writer).map { String($0.prefix(4)) }
+        }
+        scene.connect()
+        scene.core.receive(publish("r", 1))
+        scene.open(epoch: 50, next: 1)
+        #expect(commands() == ["XADD", "WAIT"])
+        scene.core.receive(publish("r", 2))
+        #expect(commands() == ["XADD"])
+        scene.core.onReply(.writer, text("50-0"))
+        scene.core.onReply(.writer, .integer(1))
+        #expect(commands() == ["WAIT"])
+        #expect(scene.told().count == 1, "the first WAIT says nothing of the second message")
+    }
+
+    @Test("the answer about a message id is not taken for that of an append which the stream has refused meanwhile")
+    func checkedBehindReturned() {
+        let scene = Scene()
+        scene.connect()
+        scene.core.receive(publish("r", 1))
+        scene.core.receive(publish("r", 2, key: "k"))
+        scene.open(epoch: 50, next: 1)
+        _ = (scene.sent(.publisher), scene.told())
+        scene.core.onReply(.publisher, .error("ERR The ID specified in XADD is equal or smaller than the target"))
+        scene.core.onReply(.publisher, text("50-0"))
+        #expect(scene.told().isEmpty, "the first message is no duplicate")
+        scene.open(epoch: 90, next: 1)
+        #expect(scene.sent(.publisher).map { String($0.prefix(4)) } == ["XADD", "SET "])
+    }
+
+    @Test("a message id is checked again if its append could not be sent for half a second", arguments: [400, 600])
+    func reservationEnds(_ milliseconds: UInt64) {
+        let scene = Scene()
+        scene.connect()
+        scene.core.receive(publish("r", 1, key: "k"))
+        scene.open(epoch: 50, next: 1)
+        scene.core.onReply(.publisher, .null)
+        scene.core.onReply(.publisher, .error("ERR The ID specified in XADD is equal or smaller than the target"))
+        scene.core.advance(now: scene.now + .milliseconds(milliseconds), wall: 1000)
+        _ = scene.sent(.publisher)
+        scene.open(epoch: 90, next: 1)
+        #expect(scene.sent(.publisher).map { String($0.prefix(4)) } == [milliseconds < 500 ? "XADD" : "SET "])
     }
 
     @Test("after a failover, message ids are reserved again")
