@@ -204,10 +204,11 @@ package final class Broker: PeerMessageRouter {
         checkLiveness()
         checkHold()
         var evictions = RaftLog.evictedTogether
-        for replica in context.replicas.all where evictions > 0 {
-            evictions -= replica.raft.evictMore(atMost: evictions)
+        var syncs = settings.parallelSyncs
+        for replica in context.replicas.all {
+            if evictions > 0 { evictions -= replica.raft.evictMore(atMost: evictions) }
+            if replica.receiver.isFilling { syncs -= 1 }
         }
-        var syncs = settings.parallelSyncs - context.replicas.all.count { $0.receiver.isFilling }
         for replica in context.replicas.all {
             campaignIfDue(replica)
             housekeep(replica)

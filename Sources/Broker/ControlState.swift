@@ -38,6 +38,8 @@ package struct ControlState: Equatable, Sendable {
 
     package func member(named name: String) -> ClusterNode? { members.first { $0.name == name } }
 
+    // Asked for each message of a peer. Without inlining, the caller copies the whole state.
+    @inline(__always)
     package func isFormer(_ id: NodeID) -> Bool { formerNodes.contains { $0.id == id } }
 
     // MARK: Commands

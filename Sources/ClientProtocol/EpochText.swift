@@ -2,10 +2,10 @@
 package enum EpochText {
     package static func append(_ epoch: UInt64, to out: inout [UInt8]) {
         let digits: StaticString = "0123456789abcdef"
-        var shift = epoch == 0 ? 0 : (63 - epoch.leadingZeroBitCount) & ~3
-        while shift >= 0 {
-            out.append(digits.utf8Start[Int(epoch >> UInt64(shift) & 15)])
-            shift -= 4
+        let count = max(1, 16 - epoch.leadingZeroBitCount / 4)
+        withUnsafeTemporaryAllocation(byteCount: 16, alignment: 1) { text in
+            for place in 0..<16 { text[place] = digits.utf8Start[Int(epoch >> (60 - 4 * place) & 15)] }
+            out.append(contentsOf: UnsafeRawBufferPointer(rebasing: text.suffix(count)))
         }
     }
 

@@ -16,6 +16,7 @@ package final class Shard: @unchecked Sendable {
     package let index: Int
     package let loop: EpollLoop
     package let pulse = LoopPulse()
+    package var entropy = Entropy()
     /// The buffer for all reads of the shard's sockets. Its size limits what one turn reads from one connection.
     let readBuffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 64)
 

@@ -12,10 +12,6 @@ extension Shard: EdgeLoop, RESPLoop {
     package func needsFlush() { setNeeds(.flush) }
     package func execute(_ body: @escaping @Sendable () -> Void) { loop.execute(body) }
 
-    package func randomNumber() -> UInt64 {
-        var generator = SystemRandomNumberGenerator()
-        return generator.next()
-    }
-
+    package func randomNumber() -> UInt64 { entropy.next() }
     package func sha1(_ bytes: [UInt8]) -> [UInt8] { (try? Digest.sha1(bytes)) ?? [] }
 }

@@ -512,19 +512,20 @@ package final class ClientEdge {
         return ClientEdge.uuid(SplitMix64.mix(clientSeed.high ^ number), SplitMix64.mix(clientSeed.low ^ number))
     }
 
-    private static func uuid(_ high: UInt64, _ low: UInt64) -> [UInt8] {
-        let digits = Array("0123456789abcdef".utf8)
-        let high = high & ~0xF000 | 0x4000
-        let low = low & ~(3 << 62) | 1 << 63
-        var text: [UInt8] = []
-        text.reserveCapacity(36)
-        for (word, dashes) in [(high, [8, 12]), (low, [0, 4])] {
-            for place in 0..<16 {
-                if dashes.contains(place) { text.append(UInt8(ascii: "-")) }
-                text.append(digits[Int(word >> UInt64(60 - 4 * place) & 15)])
+    static func uuid(_ high: UInt64, _ low: UInt64) -> [UInt8] {
+        let digits: StaticString = "0123456789abcdef"
+        var words = (high & ~0xF000 | 0x4000, low & ~(3 << 62) | 1 << 63)
+        return [UInt8](unsafeUninitializedCapacity: 36) { text, count in
+            for place in 0..<36 {
+                if place == 8 || place == 13 || place == 18 || place == 23 {
+                    text[place] = UInt8(ascii: "-")
+                } else {
+                    text[place] = digits.utf8Start[Int(words.0 >> 60)]
+                    words = (words.0 << 4 | words.1 >> 60, words.1 << 4)
+                }
             }
+            count = 36
         }
-        return text
     }
 
     func sha1(_ bytes: [UInt8]) -> [UInt8] { loop.sha1(bytes) }

@@ -236,6 +236,7 @@ final class HTTPExchange {
     private func clientAddress(_ head: HTTPRequestHead) -> String {
         let peer = connection.stream.peerAddress
         let forwarded = head.fields.list("x-forwarded-for").map { String(decoding: $0, as: UTF8.self) }
+        guard !forwarded.isEmpty else { return peer }
         return ClientAddress.find(peer, forwarded, proxies: edge.configuration.trustedProxies) ?? peer
     }
 

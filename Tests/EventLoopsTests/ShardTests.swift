@@ -7,6 +7,12 @@ import Synchronization
 import Testing
 
 @Suite struct ShardTests {
+    @Test("random numbers do not repeat when more are fetched from the kernel")
+    func entropy() {
+        var entropy = Entropy()
+        #expect(Set((0..<1000).map { _ in entropy.next() }).count == 1000)
+    }
+
     /// Loop-confined notes of a test.
     private final class Notes: @unchecked Sendable {
         var lines: [String] = []

@@ -167,6 +167,12 @@ struct PresenceTests {
         await node.stop()
     }
 
+    @Test("the id of a client is a UUID of version 4")
+    func clientID() {
+        let id = ClientEdge.uuid(0x0123_4567_89AB_CDEF, 0xFEDC_BA98_7654_3210)
+        #expect(String(decoding: id, as: UTF8.self) == "01234567-89ab-4def-bedc-ba9876543210")
+    }
+
     @Test("Protobuf clients get joins and counts")
     func protobuf() async throws {
         let node = try await start()
