@@ -247,6 +247,7 @@ let package = Package(
 
         // Proof.
         .target(name: "Certificates", path: "Tests/Certificates", swiftSettings: common),
+        .target(name: "Effort", path: "Tests/Effort", swiftSettings: common),
         .target(name: "OwnThread", dependencies: ["Locks"], path: "Tests/OwnThread", swiftSettings: common),
         .target(name: "Sandbox", path: "Tests/Sandbox", swiftSettings: common),
         .target(name: "RedisProcess", dependencies: ["Locks"], path: "Tests/RedisProcess", swiftSettings: common),
@@ -293,21 +294,21 @@ let package = Package(
         tests("PrimitivesTests", ["Primitives"]),
         tests("BackupFormatTests", ["BackupFormat", "Primitives"]),
         tests("RESPTests", ["RESP", "Primitives"]),
-        tests("TOMLTests", ["TOML", "Primitives"]),
+        tests("TOMLTests", ["Effort", "TOML", "Primitives"]),
         tests(
             "LuaTests",
             ["Lua", "OwnThread", "RedisProcess", "Primitives"],
             resources: [.copy("Answers")]
         ),
-        tests("KeysTests", ["Keys", "RESP", "Primitives"]),
+        tests("KeysTests", ["Effort", "Keys", "RESP", "Primitives"]),
         tests("RedisImportTests", ["RedisImport", "Keys", "RESP", "Primitives"]),
-        tests("WebSocketTests", ["WebSocket", "Primitives"]),
-        tests("ClientProtocolTests", ["ClientProtocol", "Primitives"]),
+        tests("WebSocketTests", ["Effort", "WebSocket", "Primitives"]),
+        tests("ClientProtocolTests", ["Effort", "ClientProtocol", "Primitives"]),
         tests("RaftTests", ["OwnThread", "Raft", "Primitives"], resources: [.copy("Scripts")]),
         tests(
             "LogStorageTests",
             [
-                "Locks", "OwnThread", "Sandbox", "LogStorage", "LogFormat", "BackupFormat", "DiskSimulation",
+                "Effort", "Locks", "OwnThread", "Sandbox", "LogStorage", "LogFormat", "BackupFormat", "DiskSimulation",
                 "Primitives",
             ]
         ),
@@ -351,7 +352,10 @@ let package = Package(
         ),
         tests(
             "RESPServerTests",
-            ["Locks", "OwnThread", "LocalRESP", "RedisProcess", "RESPServer", "Hubs", "Keys", "Rooms", "Primitives"]
+            [
+                "Effort", "Locks", "OwnThread", "LocalRESP", "RedisProcess", "RESPServer", "Hubs", "Keys", "Rooms",
+                "Primitives",
+            ]
         ),
         tests(
             "AdminTests",
@@ -365,11 +369,12 @@ let package = Package(
         tests("BenchTests", ["bench", "HistoryChecker", "Primitives"]),
         tests("RoomsTests", ["Rooms", "Primitives"]),
         tests("PlacementTests", ["Placement", "Primitives"]),
-        tests("SWIMTests", ["OwnThread", "SWIM", "Primitives"]),
+        tests("SWIMTests", ["Effort", "OwnThread", "SWIM", "Primitives"]),
         tests(
             "BrokerTests",
             [
-                "OwnThread", "Hubs", "BackupFormat", "Broker", "Placement", "PeerProtocol", "Rooms", "Raft", "Keys",
+                "Effort", "OwnThread", "Hubs", "BackupFormat", "Broker", "Placement", "PeerProtocol", "Rooms", "Raft",
+                "Keys",
                 "Primitives",
             ]
         ),
@@ -379,12 +384,15 @@ let package = Package(
         ),
         tests("EventLoopsTests", ["Locks", "Sandbox", "EventLoops", "Primitives", nioCore, nioPosix]),
         tests("ClusterConfigurationTests", ["ClusterConfiguration", "SWIM", "Primitives"]),
-        tests("HistoryCheckerTests", ["HistoryChecker", "Primitives"]),
-        tests("SimulationTests", ["OwnThread", "SimulationKit", "HistoryChecker", "Broker", "Raft", "Primitives"]),
+        tests("HistoryCheckerTests", ["Effort", "HistoryChecker", "Primitives"]),
+        tests(
+            "SimulationTests",
+            ["Effort", "OwnThread", "SimulationKit", "HistoryChecker", "Broker", "Raft", "Primitives"]
+        ),
         tests(
             "ClusterTests",
             [
-                "Locks", "OwnThread", "Certificates", "RedisProcess", "RESP", "VencejoClient", "WebSocket",
+                "Effort", "Locks", "OwnThread", "Certificates", "RedisProcess", "RESP", "VencejoClient", "WebSocket",
                 "HistoryChecker", "LogFormat",
                 "ClusterConfiguration", "Admin", logging,
                 "Access", "BackupFormat", "Gateway", "Primitives", "Broker", "LogStorage", "Node", "Sessions", "SWIM",

@@ -1,3 +1,4 @@
+import Effort
 import Hubs
 import OwnThread
 import PeerProtocol
@@ -344,7 +345,10 @@ import Testing
         }
     }
 
-    @Test("when random faults have ended, all lists and what all watchers know are exact", arguments: 1...UInt64(12))
+    @Test(
+        "when random faults have ended, all lists and what all watchers know are exact",
+        arguments: 1...Effort.of(UInt64(4), thorough: 12)
+    )
     func randomRun(seed: UInt64) throws {
         var random = Xoshiro256(seed: seed)
         var losses = Xoshiro256(seed: ~seed)

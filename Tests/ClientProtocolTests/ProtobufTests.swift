@@ -1,3 +1,4 @@
+import Effort
 import Primitives
 import Testing
 
@@ -107,7 +108,7 @@ struct ProtobufTests {
     @Test("random bytes neither crash nor take long")
     func random() {
         var random = Xoshiro256(seed: 7)
-        for _ in 0..<20_000 {
+        for _ in 0..<Effort.of(4000, thorough: 20_000) {
             var frame = Self.bytes("1a08022a160a05676f763a61180132036162633807480150017001")
             for _ in 0...random.below(4) {
                 frame[Int(random.below(UInt64(frame.count)))] = UInt8(truncatingIfNeeded: random.next())

@@ -122,8 +122,10 @@ import Testing
                 else {
                     continue
                 }
-                for match in text.matches(of: /environment\["(VENCEJO_\w+)"\]|\$\{(VENCEJO_\w+)/) {
-                    names.insert(String(match.output.1 ?? match.output.2 ?? ""))
+                // A regular expression would take seconds for all files.
+                guard text.withCString({ strstr($0, "VENCEJO_") != nil }) else { continue }
+                for match in text.matches(of: /(?:environment\["|getenv\("|\$\{)(VENCEJO_\w+)["\}:]/) {
+                    names.insert(String(match.output.1))
                 }
             }
         }

@@ -1,3 +1,4 @@
+import Effort
 import Foundation
 import RedisProcess
 import Testing
@@ -88,7 +89,7 @@ extension RealProcesses {
             #expect(result.report.goals.allSatisfy { $0.measured == nil })
         }
 
-        @Test("p99 of GET and SET through the shim is under 10 ms", .timeLimit(.minutes(5)))
+        @Test("p99 of GET and SET through the shim is under 10 ms", .thorough, .timeLimit(.minutes(5)))
         func latency() async throws {
             // A busy machine may spoil a run, and a slow shim spoils all of them.
             var seen: [Double] = []

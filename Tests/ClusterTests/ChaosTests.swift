@@ -1,4 +1,5 @@
 import Admin
+import Effort
 import Foundation
 import HistoryChecker
 import Primitives
@@ -9,8 +10,9 @@ import VencejoClient
 
 extension RealProcesses {
     @Suite struct ChaosTests {
-        /// How long owners are killed: `VENCEJO_CHAOS_SECONDS`, else 60.
-        static let seconds = Double(ProcessInfo.processInfo.environment["VENCEJO_CHAOS_SECONDS"] ?? "") ?? 60
+        /// How long owners are killed: `VENCEJO_CHAOS_SECONDS`.
+        static let seconds =
+            Double(ProcessInfo.processInfo.environment["VENCEJO_CHAOS_SECONDS"] ?? "") ?? Effort.of(15, thorough: 60)
 
         private static let rooms = ["chaos:a", "chaos:b", "chaos:c", "chaos:d"]
 

@@ -1,3 +1,4 @@
+import Effort
 import Foundation
 import Glibc
 import RESP
@@ -120,7 +121,7 @@ extension RealProcesses {
                     Self.importing(source.port, cluster, ["--until-idle", "2", "--users"]),
                     onLine: lines.append
                 )
-                for round in 1..<20 { _ = try await writer.pipeline(Self.writes(round, 2000)) }
+                for round in 1..<Effort.of(4, thorough: 20) { _ = try await writer.pipeline(Self.writes(round, 2000)) }
                 #expect(await running.wait() == .code(0), "\(lines.all.suffix(5))")
                 #expect(lines.all.last?.contains("\"complete\":true") == true, "\(lines.all.suffix(2))")
                 try await Self.expectEqual(source.port, cluster.nodes[0].resp)

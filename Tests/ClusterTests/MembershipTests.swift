@@ -1,4 +1,5 @@
 import Admin
+import Effort
 import Foundation
 import Glibc
 import HistoryChecker
@@ -490,6 +491,7 @@ extension RealProcesses {
 
         @Test(
             "nine nodes settle, and the gossip of each does not grow with the cluster",
+            .thorough,
             .timeLimit(.minutes(5))
         )
         func nine() async throws {

@@ -1,3 +1,4 @@
+import Effort
 import Foundation
 import Testing
 
@@ -10,6 +11,7 @@ extension RealProcesses {
 
         @Test(
             "a tarball and a Debian package have a program that runs a cluster, and what it takes to install it",
+            .thorough,
             .enabled(if: hasTools, "needs strip, readelf and tar"),
             .timeLimit(.minutes(3))
         )

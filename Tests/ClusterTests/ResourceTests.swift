@@ -1,4 +1,5 @@
 import Admin
+import Effort
 import Foundation
 import Glibc
 import Primitives
@@ -28,6 +29,7 @@ extension RealProcesses {
 
         @Test(
             "after 10,000 connections have come and gone, descriptors, memory and counts are as before",
+            .thorough,
             .timeLimit(.minutes(10))
         )
         func openAndClose() async throws {

@@ -1,3 +1,4 @@
+import Effort
 import HistoryChecker
 import Primitives
 import Testing
@@ -18,7 +19,7 @@ struct HistoryCheckerTests {
 
     @Test("a mutated history is caught by the check that is made for it", arguments: Mutation.all)
     func mutationIsCaught(mutation: Mutation) {
-        for seed in UInt64(1)...8 {
+        for seed in 1...Effort.of(UInt64(2), thorough: 8) {
             var run = SyntheticRun(seed: seed)
             mutation.apply(&run)
             let report = run.check()

@@ -1,3 +1,4 @@
+import Effort
 import Primitives
 import RESP
 import Testing
@@ -34,7 +35,7 @@ import Testing
 
     @Test(
         "a replica that starts from a snapshot replies as the others do, for ever",
-        arguments: 1...12 as ClosedRange<UInt64>
+        arguments: 1...Effort.of(UInt64(4), thorough: 12)
     )
     func replicas(seed: UInt64) throws {
         var commands = RandomCommands(seed: seed)
@@ -171,7 +172,7 @@ import Testing
         }
     }
 
-    @Test("random arguments to any command never trap", arguments: 1...6 as ClosedRange<UInt64>)
+    @Test("random arguments to any command never trap", arguments: 1...Effort.of(UInt64(2), thorough: 6))
     func nonsense(seed: UInt64) {
         var commands = RandomCommands(seed: seed)
         var session = KeyspaceSession(version: seed % 2 == 0 ? 2 : 3)

@@ -1,4 +1,5 @@
 import DiskSimulation
+import Effort
 import Locks
 import LogFormat
 import LogStorage
@@ -41,7 +42,10 @@ struct CrashTests {
         [.nothing, .everything, .prefix(seed: seed), .anySectors(seed: seed)]
     }
 
-    @Test("what was synced survives a crash at every write, sync and rename", arguments: [UInt64](1...3))
+    @Test(
+        "what was synced survives a crash at every write, sync and rename",
+        arguments: 1...Effort.of(UInt64(1), thorough: 3)
+    )
     func everyBoundary(seed: UInt64) throws {
         for boundary in try CrashTests.boundaries(seed: seed, steps: 80) {
             let number = UInt64(boundary.operation) &* 31 &+ seed

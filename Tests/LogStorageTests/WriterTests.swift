@@ -1,4 +1,5 @@
 import DiskSimulation
+import Effort
 import Glibc
 import Locks
 import LogFormat
@@ -203,6 +204,7 @@ struct WriterTests {
 
     @Test(
         "a partition may have more than a gigabyte of keys",
+        .thorough,
         .enabled(if: sysconf(Int32(_SC_PHYS_PAGES)) * sysconf(Int32(_SC_PAGESIZE)) > 12 << 30, "needs memory")
     )
     func giantSnapshot() throws {

@@ -1,3 +1,4 @@
+import Effort
 import Glibc
 import LocalRESP
 import OwnThread
@@ -100,7 +101,7 @@ struct ComparisonTests {
         try await Pair.run { both in
             var random = Xoshiro256(seed: 12)
             func below(_ bound: Int) -> Int { Int(random.below(UInt64(bound))) }
-            for round in 0..<500 {
+            for round in 0..<Effort.of(120, thorough: 500) {
                 both("DEL h i")
                 both("PFADD h " + (0..<below([30, 3000][round % 2])).map { "\(round):\($0)" }.joined(separator: " "))
                 for _ in 0...below(3) {
@@ -149,7 +150,7 @@ struct ComparisonTests {
                 let all = ["ASC", "DESC", "WITHDIST", "WITHCOORD", "WITHHASH", "COUNT \(1 + below(20))"]
                 return (0..<below(4)).map { _ in all[below(all.count)] }.joined(separator: " ")
             }
-            for _ in 0..<15_000 {
+            for _ in 0..<Effort.of(4000, thorough: 15_000) {
                 switch below(14) {
                 case 0, 1, 2:
                     let flag = ["", "", "", "NX ", "XX ", "CH "][below(6)]

@@ -1,3 +1,4 @@
+import Effort
 import Glibc
 import Hubs
 import LocalRESP
@@ -65,7 +66,7 @@ struct ConnectionTests {
         var settings = RESPSettings()
         settings.unitCommands = 100
         let server = try await LocalRESPServer.start(settings: settings)
-        for _ in 0..<5 {
+        for _ in 0..<Effort.of(2, thorough: 5) {
             let client = try RESPClient(server)
             // More than one read takes.
             for _ in 0..<20 { client.raw((0..<500).flatMap { _ in Array("INCR counter\r\n".utf8) }) }

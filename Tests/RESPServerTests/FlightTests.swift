@@ -1,3 +1,4 @@
+import Effort
 import Glibc
 import LocalRESP
 import OwnThread
@@ -187,7 +188,7 @@ struct FlightTests {
         let (client, other) = (try RESPClient(pipelined), try RESPClient(plain))
         var chance = Xoshiro256(seed: 5)
         func below(_ bound: Int) -> Int { Int(chance.below(UInt64(bound))) }
-        for _ in 0..<60 {
+        for _ in 0..<Effort.of(15, thorough: 60) {
             var input: [UInt8] = []
             var expected: [String] = []
             var isInTransaction = false

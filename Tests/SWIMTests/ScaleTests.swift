@@ -1,3 +1,4 @@
+import Effort
 import OwnThread
 import Primitives
 import SWIM
@@ -109,7 +110,10 @@ struct ScaleTests {
         #expect(downs.count == 99 && Set(downs.map(\.place)) == [57])
     }
 
-    @Test("Lifeguard: a hundred nodes, 10 % loss and slow nodes: nobody is down, and local health spares the healthy")
+    @Test(
+        "Lifeguard: a hundred nodes, 10 % loss and slow nodes: nobody is down, and local health spares the healthy",
+        .thorough
+    )
     func falsePositives() {
         func run(_ settings: SWIMSettings) -> (downs: Int, suspicions: Int, network: VirtualNetwork) {
             let network = settled(100, seed: 11, settings: settings)

@@ -1,3 +1,4 @@
+import Effort
 import Foundation
 import OwnThread
 import SimulationKit
@@ -21,16 +22,16 @@ struct SimulationTests {
         }
     }
 
-    static func seeds(_ count: Int) -> [UInt64] {
+    static func seeds(_ quick: Int, thorough: Int) -> [UInt64] {
         let environment = ProcessInfo.processInfo.environment
         if let one = environment["VENCEJO_SEED"].flatMap({ UInt64($0) }) { return [one] }
-        let wanted = environment["VENCEJO_SIMULATION_SEEDS"].flatMap { Int($0) } ?? count
+        let wanted = environment["VENCEJO_SIMULATION_SEEDS"].flatMap { Int($0) } ?? Effort.of(quick, thorough: thorough)
         return (0..<UInt64(wanted)).map { $0 }
     }
 
     @Test("no seed of faults loses, doubles, reorders or hides a message")
     func safety() async {
-        let seeds = SimulationTests.seeds(200)
+        let seeds = SimulationTests.seeds(40, thorough: 200)
         var seen = SometimesCounts()
         var acknowledged = 0
         for result in await SimulationTests.run(seeds, SimulationOptions()) {
@@ -53,7 +54,7 @@ struct SimulationTests {
 
     @Test("a core with a quorum goes on, and ends its changes, while all the rest stays broken")
     func liveness() async {
-        let seeds = SimulationTests.seeds(35)
+        let seeds = SimulationTests.seeds(8, thorough: 35)
         var seen = SometimesCounts()
         var (abandoned, changing) = (0, 0)
         for result in await SimulationTests.run(seeds, SimulationOptions(isLiveness: true)) {
@@ -71,7 +72,7 @@ struct SimulationTests {
 
     @Test("a log that differs from the others' is found and replaced, whoever has it")
     func changedLog() async {
-        let seeds = SimulationTests.seeds(12)
+        let seeds = SimulationTests.seeds(4, thorough: 12)
         var seen = SometimesCounts()
         for result in await SimulationTests.run(seeds, SimulationOptions(changesLog: true)) {
             #expect(result.isGood, "\(result.report)")
@@ -82,31 +83,34 @@ struct SimulationTests {
 
     @Test("nodes whose disks go back in time notice it, and lose nothing that others have acknowledged with them")
     func restoredDisks() async {
-        let seeds = SimulationTests.seeds(20)
+        let seeds = SimulationTests.seeds(6, thorough: 20)
         var seen = SometimesCounts()
         for result in await SimulationTests.run(seeds, SimulationOptions(restoresDisks: true)) {
             #expect(result.isGood, "\(result.report)")
             seen.merge(result.sometimes)
         }
-        #expect(seen[.turnedBack] > seeds.count / 4 && seen[.caughtUp] > 0 && seen[.oldFile] > 0)
+        #expect(seen[.turnedBack] > seeds.count / 4 && seen[.caughtUp] > 0)
+        guard seeds.count >= 20 else { return }
+        #expect(seen[.oldFile] > 0)
         #expect(seen[.copyRefused] > 0 && seen[.copyTookOver] > 0)
         #expect(seen[.severalTurnedBack] > 0 && seen[.lossToldAtStart] > 0 && seen[.lossToldLater] > 0)
     }
 
     @Test("when most disks go back in time, messages are only lost with a report, and no position is used twice")
     func restoredMajority() async {
+        let seeds = SimulationTests.seeds(4, thorough: 12)
         var seen = SometimesCounts()
-        for result in await SimulationTests.run(SimulationTests.seeds(12), SimulationOptions(restoresMajority: true)) {
+        for result in await SimulationTests.run(seeds, SimulationOptions(restoresMajority: true)) {
             #expect(result.isGood, "\(result.report)")
             seen.merge(result.sometimes)
         }
-        #expect(seen[.lossReported] > 0 && seen[.lossAverted] > 0)
+        #expect(seen[.lossReported] > 0 && (seen[.lossAverted] > 0 || seeds.count < 12))
     }
 
     @Test("after faults, presence is exact, no join lacks its leave, and each scheduled message was published once")
     func presence() async {
         let options = SimulationOptions(hasPresence: true, hasSchedule: true)
-        for result in await SimulationTests.run(SimulationTests.seeds(20), options) {
+        for result in await SimulationTests.run(SimulationTests.seeds(6, thorough: 20), options) {
             #expect(result.isGood, "\(result.report)")
         }
     }
@@ -127,7 +131,7 @@ struct SimulationTests {
     func determinism() async {
         for options in [SimulationOptions(), SimulationOptions(isLiveness: true), SimulationOptions(hasPresence: true)]
         {
-            let seeds: [UInt64] = [3, 10, 27, 64]
+            let seeds: [UInt64] = Effort.of([3, 10], thorough: [3, 10, 27, 64])
             let first = await SimulationTests.run(seeds, options)
             let second = await SimulationTests.run(seeds, options)
             for (a, b) in zip(first, second) {

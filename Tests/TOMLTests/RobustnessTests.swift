@@ -1,3 +1,4 @@
+import Effort
 import Foundation
 import Primitives
 import TOML
@@ -36,7 +37,8 @@ import Testing
         let settings = sample.split(separator: "\n").filter { !$0.hasPrefix("#") }.joined(separator: "\n")
         var random = Xoshiro256(seed: 1)
         var accepted = 0
-        for round in 0..<20_000 {
+        let rounds = Effort.of(5000, thorough: 20_000)
+        for round in 0..<rounds {
             let text = edit(round % 10 == 0 ? settings : RobustnessTests.forms, &random)
             do throws(TOMLSyntaxError) {
                 let written = document(try TOMLNode.parse(text))
@@ -50,7 +52,10 @@ import Testing
                 #expect((1...lines[error.line - 1].count + 1).contains(error.column), "\(error) in \(text)")
             }
         }
-        #expect((1000...19_000).contains(accepted), "the edits are neither all harmless nor all fatal: \(accepted)")
+        #expect(
+            (5..<95).contains(accepted * 100 / rounds),
+            "the edits are neither all harmless nor all fatal: \(accepted)"
+        )
     }
 
     @Test("large documents are read or refused in a time that grows with their size", .timeLimit(.minutes(1)))

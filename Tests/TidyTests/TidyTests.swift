@@ -84,10 +84,8 @@ import Testing
 /// The simulator: it runs everything, and only tests import it.
 private func isProof(_ target: String) -> Bool {
     [
-        "Certificates", "DiskSimulation", "LocalRESP", "OwnThread", "RESPTestServer", "RedisProcess", "Sandbox",
-        "SimulationKit",
-        "Simulate",
-        "resp-test-server", "simulate",
+        "Certificates", "DiskSimulation", "Effort", "LocalRESP", "OwnThread", "RESPTestServer", "RedisProcess",
+        "Sandbox", "SimulationKit", "Simulate", "resp-test-server", "simulate",
     ].contains(target)
 }
 

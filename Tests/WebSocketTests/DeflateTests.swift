@@ -1,3 +1,4 @@
+import Effort
 import Primitives
 import Testing
 
@@ -134,7 +135,7 @@ struct DeflateTests {
         let packed = try #require(binary.withUnsafeBytes { deflater.deflate($0) })
         #expect(throws: WebSocketError.invalidText) { try read(frame(0xC1, packed)) }
         var random = Xoshiro256(seed: 3)
-        for _ in 0..<20_000 {
+        for _ in 0..<Effort.of(4000, thorough: 20_000) {
             let noise = (0..<Int(random.below(40))).map { _ in UInt8(truncatingIfNeeded: random.next()) }
             // Whatever it is, it ends.
             _ = try? read(frame(0xC2, noise), limit: 4096)
