@@ -107,7 +107,7 @@ extension Broker {
 
     /// The feature level that the cluster has agreed on. It never falls, so the last known one counts until the control
     /// group's log has been read again. Otherwise a node that has just started would refuse scripts for a moment.
-    package var featureLevel: UInt16 { max(control.featureLevel, settings.agreedFeatureLevel) }
+    package var featureLevel: UInt16 { max(context.control.featureLevel, context.settings.agreedFeatureLevel) }
 
     /// Entries that this node has answered before a majority confirmed them.
     package var keyEntriesAhead: UInt64 { context.replicas.all.reduce(0) { $0 + ($1.keyOwner?.unconfirmed ?? 0) } }

@@ -386,7 +386,7 @@ package final class Broker: PeerMessageRouter {
     package func onPeerMessage(from node: NodeID, _ message: PeerMessage) {
         // Messages of former members are ignored: several of them could form a majority of an old configuration and
         // mislead this node.
-        guard !control.isFormer(node), let index = peers.firstIndex(where: { $0.id == node }) else { return }
+        guard !context.control.isFormer(node), let index = peers.firstIndex(where: { $0.id == node }) else { return }
         peers[index].lastHeard = now
         if peers[index].isSuspected {
             peers[index].isSuspected = false

@@ -107,10 +107,14 @@ struct CommandStream {
     /// Notes that a command is decided. Returns who has to be told, or nil if the client was already answered.
     mutating func decide(_ sequence: UInt64) -> (token: RequestToken, hub: Int, isCounted: Bool)? {
         guard let row = row(sequence) else { return nil }
-        commands[row].isDecided = true
-        guard !commands[row].isAnswered else { return nil }
-        commands[row].isAnswered = true
-        return (commands[row].token, commands[row].hub, commands[row].isCounted)
+        // In one access, because reading a field of a deque's element copies the element.
+        func decide(_ command: inout Command) -> (token: RequestToken, hub: Int, isCounted: Bool)? {
+            command.isDecided = true
+            guard !command.isAnswered else { return nil }
+            command.isAnswered = true
+            return (command.token, command.hub, command.isCounted)
+        }
+        return decide(&commands[row])
     }
 
     private func row(_ sequence: UInt64) -> Int? {

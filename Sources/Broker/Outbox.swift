@@ -35,13 +35,13 @@ package struct Outbox {
             self = Outbox()
             return
         }
-        peers.removeAll(keepingCapacity: true)
-        storage.removeAll(keepingCapacity: true)
-        edge.removeAll(keepingCapacity: true)
-        shards.removeAll(keepingCapacity: true)
-        events.removeAll(keepingCapacity: true)
-        decisions.removeAll(keepingCapacity: true)
-        controlReplies.removeAll(keepingCapacity: true)
+        if !peers.isEmpty { peers.removeAll(keepingCapacity: true) }
+        if !storage.isEmpty { storage.removeAll(keepingCapacity: true) }
+        if !edge.isEmpty { edge.removeAll(keepingCapacity: true) }
+        if !shards.isEmpty { shards.removeAll(keepingCapacity: true) }
+        if !events.isEmpty { events.removeAll(keepingCapacity: true) }
+        if !decisions.isEmpty { decisions.removeAll(keepingCapacity: true) }
+        if !controlReplies.isEmpty { controlReplies.removeAll(keepingCapacity: true) }
     }
 }
 
@@ -89,8 +89,9 @@ package enum StorageRequest: Sendable {
     case discard(group: GroupID)
 }
 
-/// The state of a state machine at one index.
-package enum SnapshotState: Sendable {
+/// The state of a state machine at one index. It is boxed, or every request to the disk and every message to a shard
+/// would be as large as a state.
+package indirect enum SnapshotState: Sendable {
     case rooms(PartitionState)
     case keys(KeyPartition)
 

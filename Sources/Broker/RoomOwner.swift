@@ -7,7 +7,7 @@ import Rooms
 final class RoomOwner: Owner {
     /// The rooms of the partition.
     var state: PartitionState
-    private(set) lazy var audience = Audience(context.settings.channelNames)
+    private(set) var audience: Audience
     /// Nil until a relay needs it in this term.
     private(set) var presence: PresenceOwner?
     private var batch: CommandBatchWriter?
@@ -29,6 +29,7 @@ final class RoomOwner: Owner {
 
     init(_ replica: Replica, _ state: PartitionState, _ context: ShardContext) {
         self.state = state
+        audience = Audience(context.settings.channelNames)
         super.init(replica, context)
     }
 
@@ -128,6 +129,7 @@ final class RoomOwner: Owner {
     override func tellEffects() {
         var results: [PublishedResults] = []
         var rooms: [(name: RoomName, epoch: UInt64, nodes: [NodeID], receivers: Int, publications: [Publication])] = []
+        // All rows but the last. Most entries concern a single room, and need no table.
         var roomRow: [RoomName: Int] = [:]
         /// Returns the row of the room.
         func spread(_ publication: Publication, in room: RoomName, _ epoch: UInt64) -> Int {
@@ -141,7 +143,7 @@ final class RoomOwner: Owner {
             } else {
                 let listeners = audience.listeners(to: room)
                 row = rooms.count
-                roomRow[room] = row
+                if row > 0 { roomRow[rooms[row - 1].name] = row - 1 }
                 rooms.append((room, epoch, listeners.nodes, listeners.receivers, []))
             }
             if !rooms[row].nodes.isEmpty { rooms[row].publications.append(publication) }

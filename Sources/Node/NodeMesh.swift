@@ -147,7 +147,8 @@ struct NodeMesh: Sendable {
     /// Sends the messages of a shard's broker. Called on that shard's loop.
     func send(_ messages: [(to: NodeID, message: PeerMessage)], from shard: Int) {
         if shard == 0 {
-            for (to, message) in messages { links.send(to: to, message) }
+            // A loop over the tuples would copy each through the runtime's generic code.
+            for index in messages.indices { links.send(to: messages[index].to, messages[index].message) }
         } else {
             let batch = messages.map { Addressed(to: $0.to, message: $0.message) }
             inboxes.post(.call { [links] _ in for item in batch { links.send(to: item.to, item.message) } }, to: 0)

@@ -105,13 +105,14 @@ package struct Ready: Equatable, Sendable {
         hardState = nil
         mustSync = false
         snapshot = nil
-        entries.removeAll(keepingCapacity: true)
-        messages.removeAll(keepingCapacity: true)
-        messagesAfterAppend.removeAll(keepingCapacity: true)
-        committed.removeAll(keepingCapacity: true)
-        readStates.removeAll(keepingCapacity: true)
-        logReads.removeAll(keepingCapacity: true)
-        snapshotNeeded.removeAll(keepingCapacity: true)
+        // Most are empty, and emptying them again would take two calls into the runtime each.
+        if !entries.isEmpty { entries.removeAll(keepingCapacity: true) }
+        if !messages.isEmpty { messages.removeAll(keepingCapacity: true) }
+        if !messagesAfterAppend.isEmpty { messagesAfterAppend.removeAll(keepingCapacity: true) }
+        if !committed.isEmpty { committed.removeAll(keepingCapacity: true) }
+        if !readStates.isEmpty { readStates.removeAll(keepingCapacity: true) }
+        if !logReads.isEmpty { logReads.removeAll(keepingCapacity: true) }
+        if !snapshotNeeded.isEmpty { snapshotNeeded.removeAll(keepingCapacity: true) }
     }
 
     /// Whether there is nothing to do.

@@ -477,7 +477,8 @@ final class CentrifugoSession: ClientSession {
             }
             fill(&answer, from: &rest, room: success.room)
             if let gap = success.gap { send(gap, name.bytes, epoch: success.epoch) }
-            send { ReplyEncoder.appendSubscribe(id: id, answer, as: format, to: &$0) }
+            let bytes = answer.publications.indices.reduce(120) { $0 + answer.publications[$1].data.count + 80 }
+            send(expecting: bytes) { ReplyEncoder.appendSubscribe(id: id, answer, as: format, to: &$0) }
             dataWasSent(of: name)
             appear(in: name)
             deliver(rest, room: success.room)
@@ -527,6 +528,7 @@ final class CentrifugoSession: ClientSession {
         guard result.recovered else { return }
         let queue = edge.configuration.queueBytes
         var budget = min(queue / 4, queue / 2 - waitingBytes)
+        result.publications.reserveCapacity(min(rest.count, max(0, budget) / 128))
         while let next = rest.first, next.body.count + 128 <= budget {
             rest.removeFirst()
             budget -= next.body.count + 128
@@ -656,6 +658,7 @@ final class CentrifugoSession: ClientSession {
         case .success(let page):
             var bytes = 0
             var publications: [OutgoingPublication] = []
+            publications.reserveCapacity(page.publications.count)
             for publication in page.publications {
                 // A reply is never dropped, so it has to fit into the queue. The client can continue after the last
                 // publication.

@@ -349,10 +349,10 @@ class ClientSession {
     final func send(reply frame: [UInt8]) { if !hasEnded { enqueue(OutboundFrame(reply: frame)) } }
 
     /// Queues a frame with one message.
-    final func send(_ body: (inout [UInt8]) -> Void) {
+    final func send(expecting bytes: Int = 120, _ body: (inout [UInt8]) -> Void) {
         var frame: [UInt8] = []
-        frame.reserveCapacity(192)
-        FrameWriter.append(format.opcode, lengthHint: 120, to: &frame, body: body)
+        frame.reserveCapacity(bytes + 72)
+        FrameWriter.append(format.opcode, lengthHint: bytes, to: &frame, body: body)
         send(reply: frame)
     }
 

@@ -48,6 +48,7 @@ struct MessageIDs {
 
     /// Appends the id of a message: its position if it is stored, and otherwise the next number of this shard.
     mutating func append(epoch: UInt64, offset: UInt64, isStored: Bool, to out: inout [UInt8]) {
+        out.reserveCapacity(out.count + 40)
         if isStored {
             EpochText.append(epoch, to: &out)
             out.append(UInt8(ascii: "-"))
