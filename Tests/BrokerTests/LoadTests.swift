@@ -1,3 +1,4 @@
+import Effort
 import Keys
 import OwnThread
 import PeerProtocol
@@ -281,7 +282,7 @@ import Testing
 
     @Test(
         "three nodes under a skewed load: an alert; with auto_balance under 20 %, and then it rests",
-        arguments: [false, true]
+        arguments: Effort.of([true], thorough: [false, true])
     )
     func cluster(_ isAutomatic: Bool) throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 24) { settings in

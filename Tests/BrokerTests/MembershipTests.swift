@@ -1,4 +1,5 @@
 import Broker
+import Effort
 import Hubs
 import OwnThread
 import PeerProtocol
@@ -448,7 +449,7 @@ import Testing
         #expect(try MessageBody(decoding: found.body).payload.elementsEqual("last".utf8))
     }
 
-    @Test("a node's weight changes its share, a few copies at a time, while messages flow")
+    @Test("a node's weight changes its share, a few copies at a time, while messages flow", .thorough)
     func weights() throws {
         let cluster = try MiniCluster(nodes: 4, partitions: 32) { $0.replicationFactor = 2 }
         cluster.run(milliseconds: 1500)

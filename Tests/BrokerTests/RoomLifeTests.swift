@@ -1,4 +1,5 @@
 import Broker
+import Effort
 import Hubs
 import OwnThread
 import Primitives
@@ -186,7 +187,7 @@ struct RoomLifeTests {
         #expect(pages == [[6, 5], [4], [], []])
     }
 
-    @Test("what is over leaves an idle partition's log, and then nothing is written any more")
+    @Test("what is over leaves an idle partition's log, and then nothing is written any more", .thorough)
     func idle() throws {
         let cluster = try MiniCluster(nodes: 1, partitions: 1) { $0.keyPartitions = 1 }
         cluster.run(milliseconds: 500)

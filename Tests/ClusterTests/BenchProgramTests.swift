@@ -12,6 +12,7 @@ extension RealProcesses {
 
         @Test(
             "one command puts cluster mode, redis mode and Redis side by side",
+            .thorough,
             .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
             .timeLimit(.minutes(8))
         )

@@ -107,7 +107,7 @@ extension RealProcesses {
         @Test(
             "an import takes all keys while writers go on, and ends when the source is idle",
             .timeLimit(.minutes(3)),
-            arguments: [1, 4]
+            arguments: Effort.of([4], thorough: [1, 4])
         )
         func live(_ keyPartitions: Int) async throws {
             try await withSource(redisClients(keyPartitions: keyPartitions)) { cluster, source in

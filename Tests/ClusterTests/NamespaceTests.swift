@@ -1,3 +1,4 @@
+import Effort
 import Foundation
 import Testing
 
@@ -76,6 +77,7 @@ extension RealProcesses {
 
         @Test(
             "a node that is heard and hears nothing, or the reverse, does not make owners change endlessly",
+            .thorough,
             .timeLimit(.minutes(5))
         )
         func oneWay() async throws {

@@ -1,4 +1,5 @@
 import Admin
+import Effort
 import Foundation
 import Glibc
 import RESP
@@ -209,6 +210,7 @@ extension RealProcesses {
 
         @Test(
             "redis-cli finds the large keys, and the owner's status names the busy one",
+            .thorough,
             .enabled(if: installed("redis-cli") != nil, "needs redis-cli"),
             .timeLimit(.minutes(3))
         )
@@ -260,6 +262,7 @@ extension RealProcesses {
 
         @Test(
             "keys leave when memory is short, and rooms keep their log",
+            .thorough,
             .enabled(if: Python.hasRedis, "needs a Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3))
         )

@@ -1,4 +1,5 @@
 import Admin
+import Effort
 import Foundation
 import Glibc
 import RESP
@@ -197,6 +198,7 @@ extension RealProcesses {
 
         @Test(
             "python-socketio's Redis managers: two servers at two nodes, an emitter at a third",
+            .thorough,
             .enabled(if: hasSocketIO, "needs a Python with python-socketio and aiohttp; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3))
         )

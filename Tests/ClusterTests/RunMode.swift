@@ -1,3 +1,4 @@
+import Effort
 import RedisProcess
 import Testing
 
@@ -8,8 +9,10 @@ enum RunMode: String, CaseIterable, CustomTestStringConvertible {
 
     var testDescription: String { self == .shim ? "redis, over a cluster's shim" : rawValue }
 
-    /// The modes that this machine can run.
-    static var here: [RunMode] { RedisProcess.isInstalled ? allCases : [.cluster, .shim] }
+    /// The modes that this machine can run. The shim takes a second cluster, so quick runs prefer redis-server.
+    static var here: [RunMode] {
+        RedisProcess.isInstalled ? Effort.of([.cluster, .redis], thorough: allCases) : [.cluster, .shim]
+    }
 
     var options: ProcessCluster.Options {
         var options = ProcessCluster.Options()

@@ -31,7 +31,7 @@ struct SimulationTests {
 
     @Test("no seed of faults loses, doubles, reorders or hides a message")
     func safety() async {
-        let seeds = SimulationTests.seeds(40, thorough: 200)
+        let seeds = SimulationTests.seeds(30, thorough: 200)
         var seen = SometimesCounts()
         var acknowledged = 0
         for result in await SimulationTests.run(seeds, SimulationOptions()) {
@@ -115,7 +115,7 @@ struct SimulationTests {
         }
     }
 
-    @Test("a bug that is planted is found", arguments: PlantedBug.allCases)
+    @Test("a bug that is planted is found", .thorough, arguments: PlantedBug.allCases)
     func planted(bug: PlantedBug) async {
         let limit: UInt64 = 200
         var from: UInt64 = 0
