@@ -78,8 +78,11 @@ extension Backplane {
         // After a failover, all nodes send what has waited at the same moment. Example: a publisher has repeated its
         // message at two nodes. Either the first has reserved the key a moment ago, or both find the reservation of an
         // append that the former master has taken with it, and the first has claimed it.
-        let age = Int64(settings.idempotencyWindow.milliseconds) - (values[2].number ?? 0)
-        guard values[0] != .null, age >= Int64(reservationPatience.milliseconds) else { return room.isSearchDue = true }
+        let left = values[2].number ?? 0
+        let age = Int64(settings.idempotencyWindow.milliseconds) - left
+        // With a short window, the key expires before it is old enough.
+        let isAbandoned = left <= 0 || age >= Int64(reservationPatience.milliseconds)
+        guard values[0] != .null, isAbandoned else { return room.isSearchDue = true }
         room.appends[0].reservedUntil = now + Backplane.reservation
         room.endCheck()
     }

@@ -404,6 +404,18 @@ import Testing
         #expect(scene.sent(.publisher).map { String($0.prefix(4)) } == ["XADD"])
     }
 
+    @Test("a reservation that has expired holds nobody up, however short the window of message ids is")
+    func shortWindow() {
+        let scene = Scene { $0.idempotencyWindow = .milliseconds(500) }
+        scene.connect()
+        scene.core.receive(publish("r", 1, key: "k"))
+        scene.open(epoch: 50, next: 1)
+        _ = scene.sent(.publisher)
+        scene.core.onReply(.publisher, text("-"))
+        for (id, _) in scene.pooled() { scene.core.onPoolReply(id, [.simple("OK"), .array([]), .integer(-2)]) }
+        #expect(scene.sent(.publisher).map { String($0.prefix(4)) } == ["XADD"])
+    }
+
     @Test("a repeat waits for the first attempt of its own node, however long that takes")
     func repeatedAtOneNode() {
         // Appends have a connection of their own, and checks overtake them.
