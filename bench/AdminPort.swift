@@ -57,18 +57,29 @@ enum AdminPort {
         ask("POST", path, node, milliseconds: 12_000)
     }
 
+    /// Calls the server API, on the port for clients.
+    static func call(_ path: String, _ body: String, _ node: ClusterFile.Node) -> (status: Int, body: Data)? {
+        ask("POST", path, node, port: node.gatewayPort, body: body, milliseconds: 12_000)
+    }
+
     private static func ask(
         _ method: String,
         _ path: String,
         _ node: ClusterFile.Node,
+        port: UInt16? = nil,
+        body: String = "",
         milliseconds: Int
     ) -> (status: Int, body: Data)? {
-        let socket = try? connectBlocking(host: node.host, port: node.adminPort, timeoutMilliseconds: milliseconds)
+        let socket = try? connectBlocking(
+            host: node.host,
+            port: port ?? node.adminPort,
+            timeoutMilliseconds: milliseconds
+        )
         guard let descriptor = socket else { return nil }
         defer { close(descriptor) }
-        let length = method == "POST" ? "Content-Length: 0\r\n" : ""
+        let length = method == "POST" ? "Content-Length: \(body.utf8.count)\r\n" : ""
         let request = Array(
-            "\(method) \(path) HTTP/1.1\r\nHost: localhost\r\n\(length)Connection: close\r\n\r\n".utf8
+            "\(method) \(path) HTTP/1.1\r\nHost: localhost\r\n\(length)Connection: close\r\n\r\n\(body)".utf8
         )
         guard send(descriptor, request, request.count, Int32(MSG_NOSIGNAL)) == request.count else { return nil }
         var answer: [UInt8] = []

@@ -38,6 +38,8 @@ struct ClusterFile {
     var retentionSeconds: Int?
     /// True if the control leader moves leaderships away from the most loaded node.
     var autoBalance = false
+    /// More namespaces: a prefix, and the lines that make it special.
+    var special: [(prefix: String, lines: String)] = []
 
     /// True if the load generator names the clients' users, as a trusted proxy does.
     var knowsUsers = false
@@ -94,6 +96,11 @@ struct ClusterFile {
                 compression = \(compresses)
 
                 """
+        }
+        for (prefix, lines) in special {
+            out +=
+                "[[namespace]]\nprefix = \"\(prefix)\"\n\(lines)\n"
+                + "anonymous_subscribe = true\nanonymous_publish = true\n"
         }
         if let redis {
             let sentinels = redis.sentinels.map { "\"127.0.0.1:\($0)\"" }.joined(separator: ", ")

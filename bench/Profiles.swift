@@ -118,6 +118,9 @@ struct List: ParsableCommand {
                     "latency before and after leaderships moved",
                 ],
                 ["rooms", "one message to each of 5 million rooms", "memory and disk stay as they are"],
+                ["presence", "10,000 members join one room on 3 nodes", "time to join, to count and to list; memory"],
+                ["table", "a keyed room of 100,000 keys", "time to subscribe, changes/s, memory beside a Redis hash"],
+                ["schedule", "100,000 scheduled messages, kill -9 of nodes", "lateness, nothing lost or doubled"],
                 [
                     "compare", "fan-out, quorum publish, resume storm, kills",
                     "cluster mode, redis mode and Redis beside each other",

@@ -127,6 +127,9 @@ final class ServerProcess {
     /// Returns the proportional memory (Pss) in bytes, in which shared pages count partially.
     func proportionalBytes() -> UInt64 { kibibytes("Pss:", in: "/proc/\(pid)/smaps_rollup") * 1024 }
 
+    /// Without the pages of the program and its libraries.
+    func ownBytes() -> UInt64 { kibibytes("RssAnon:", in: "/proc/\(pid)/status") * 1024 }
+
     func descriptorCount() -> Int {
         (try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").count) ?? 0
     }

@@ -5,6 +5,8 @@ import Glibc
 final class VencejoCluster {
     let file: ClusterFile
     private(set) var servers: [ServerProcess] = []
+    /// Its directory is removed with it, so it has to live as long as the nodes.
+    private let workspace: Workspace
 
     /// Returns the named program, or by default the one in the directory of this program. Returns nil if there is none.
     static func findBinary(_ named: String?) -> String? {
@@ -60,6 +62,7 @@ final class VencejoCluster {
         file.threads = threads
         adjust(&file)
         self.file = file
+        self.workspace = workspace
         _ = try workspace.subdirectory(name)
         let configuration = try workspace.write(file.text(), to: "\(name)/cluster.toml")
         for (index, node) in nodes.enumerated() {

@@ -581,6 +581,247 @@ paths:
                         description: Nodes that have not answered.
                   error: {$ref: '#/components/schemas/Error'}
         default: {$ref: '#/components/responses/Refusal'}
+  /api/report:
+    post:
+      operationId: report
+      summary: Says what has become of a room's messages.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      published: {type: integer, minimum: 0}
+                      delivered: {type: integer, minimum: 0}
+                      acknowledged: {type: integer, minimum: 0}
+                      repeated: {type: integer, minimum: 0}
+                      given_up: {type: integer, minimum: 0}
+                      num_clients: {type: integer, minimum: 0}
+                      unreached: {type: array, items: {type: string}}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/map_publish:
+    post:
+      operationId: map_publish
+      summary: Sets a key of a keyed room.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel, key]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+                key: {type: string, minLength: 1, maxLength: 255}
+                data: {description: 'The value: any JSON.'}
+                b64data: {type: string, description: 'Instead of data: bytes, in base64.'}
+                key_mode: {type: string, enum: [if_new, if_exists]}
+                ttl_ms: {type: integer, description: Milliseconds after which the key is removed., minimum: 0}
+                tags: {type: object, additionalProperties: {type: string}}
+                idempotency_key: {type: string, maxLength: 255}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result: {$ref: '#/components/schemas/Changed'}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/map_remove:
+    post:
+      operationId: map_remove
+      summary: Removes a key of a keyed room.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel, key]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+                key: {type: string, minLength: 1, maxLength: 255}
+                idempotency_key: {type: string, maxLength: 255}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result: {$ref: '#/components/schemas/Changed'}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/map_read_state:
+    post:
+      operationId: map_read_state
+      summary: Reads a page of a keyed room's table, or one key.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+                limit: {type: integer}
+                cursor: {type: string, description: From the former page's result.}
+                key: {type: string}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      entries: {type: array, items: {$ref: '#/components/schemas/Publication'}}
+                      offset: {type: integer, minimum: 0}
+                      epoch: {type: string}
+                      cursor: {type: string, description: Missing on the last page.}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/map_read_stream:
+    post:
+      operationId: map_read_stream
+      summary: Reads the changes of a keyed room.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+                limit: {type: integer}
+                since: {$ref: '#/components/schemas/Position'}
+                reverse: {type: boolean}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      publications: {type: array, items: {$ref: '#/components/schemas/Publication'}}
+                      offset: {type: integer, minimum: 0}
+                      epoch: {type: string}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/map_stats:
+    post:
+      operationId: map_stats
+      summary: Counts the keys of a keyed room.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      num_keys: {type: integer, minimum: 0}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/map_clear:
+    post:
+      operationId: map_clear
+      summary: Removes all keys of a keyed room.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      num_keys: {type: integer, minimum: 0}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/webhook_retry:
+    post:
+      operationId: webhook_retry
+      summary: Sends a webhook's dead letters again.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [name]
+              additionalProperties: false
+              properties:
+                name: {type: string}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result: {type: object}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
 components:
   securitySchemes:
     key: {type: apiKey, in: header, name: X-API-Key}
@@ -616,6 +857,13 @@ components:
         duplicate: {type: boolean}
         schedule_id: {type: string}
         publish_at_ms: {type: integer, minimum: 0}
+    Changed:
+      type: object
+      properties:
+        offset: {type: integer, minimum: 0}
+        epoch: {type: string}
+        suppressed: {type: boolean, description: Nothing was changed.}
+        suppress_reason: {type: string, enum: [key_exists, key_not_found, idempotency]}
     Counted:
       type: object
       properties:
@@ -631,6 +879,7 @@ components:
         client: {type: string}
         conn_info: {description: Any JSON.}
         chan_info: {description: Any JSON.}
+        data: {description: What the member has said of itself.}
     Publication:
       type: object
       properties:
@@ -642,6 +891,8 @@ components:
         tags:
           type: object
           additionalProperties: {type: string}
+        key: {type: string}
+        removed: {type: boolean}
         info: {$ref: '#/components/schemas/Client'}
     Connection:
       type: object

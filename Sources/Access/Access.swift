@@ -44,6 +44,13 @@ package struct AccessRules: Equatable, Sendable {
     /// Everybody may do everything but read what is another's.
     package init() {}
 
+    /// Rules under which a room with a `$` is private, whether or not clients have tokens.
+    package static var tokensOnly: AccessRules {
+        var rules = AccessRules()
+        rules.knowsUsers = true
+        return rules
+    }
+
     /// An empty list of roles is every client that is admitted.
     package init(
         anonymousSubscribe: Bool,

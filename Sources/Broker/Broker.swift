@@ -201,6 +201,9 @@ package final class Broker: PeerMessageRouter {
             tellDoubtful()
         }
         hub.mayOrder = featureLevel >= 3
+        while let (number, result) = hub.ownReads.popLast() {
+            for mirror in context.mirrors { mirror.take(result, to: number) }
+        }
         checkLiveness()
         checkHold()
         var evictions = RaftLog.evictedTogether
@@ -405,6 +408,9 @@ package final class Broker: PeerMessageRouter {
         return owner
     }
 
+    /// Whether this shard serves the room's partition.
+    package func owns(_ room: RoomName) -> Bool { roomOwner(partition(of: room)) != nil }
+
     /// Returns the owner of a partition of keys if it is on this shard and serves.
     func keyOwner(_ partition: PartitionID) -> KeyOwner? {
         guard let owner = context.replicas[GroupID(partition: partition)]?.keyOwner, owner.isServing else {
@@ -468,8 +474,7 @@ package final class Broker: PeerMessageRouter {
         case .patternChanges(let partition, let token, let changes):
             roomOwner(partition)?.receive(changes, token: token, from: node)
         case .channelQuery(let partition, let token, let query):
-            guard let reply = roomOwner(partition)?.answer(query) else { return }
-            context.send(.channelReply(partition, token: token, reply), to: node)
+            roomOwner(partition)?.receive(query, token: token, from: node)
         case .keyRead(let read):
             if let owner = keyOwner(read.partition) {
                 let asker = KeyOwner.Read.Asker.relay(node, token: read.token)
@@ -608,6 +613,8 @@ package final class Broker: PeerMessageRouter {
             readKeys(partition, unit, hub: hub, token: token)
         case .cancelWait(let partition, let ticket): context.relays[keys: partition]?.cancel(ticket: ticket)
         case .trackKeys(let hub, let partition, let isOn): context.relays[keys: partition]?.track(hub: hub, isOn)
+        case .mirrorKeys(let shard, let partition, let isOn): context.relays[keys: partition]?.mirror(at: shard, isOn)
+        case .keysChanged(let changes): for mirror in context.mirrors { mirror.note(changes) }
         case .control(let bytes): adoptControl(bytes)
         case .loads(let shard, let loads, let rooms): takeLoads(loads, rooms, of: shard)
         case .emptied(let shard): emptyShards.insert(shard)
@@ -641,6 +648,7 @@ package final class Broker: PeerMessageRouter {
         case .acknowledge(let partition, let update, let isUrgent):
             context.relays[rooms: partition]?.acknowledge(update, isUrgent: isUrgent)
         case .presence(let partition, let request): context.relays[rooms: partition]?.neededPresence.receive(request)
+        case .lifecycle(let partition, let visit): context.relays[rooms: partition]?.report(visit)
         }
     }
 
@@ -670,6 +678,8 @@ package struct BrokerCounters: Sendable {
     package var duplicates: UInt64 = 0
     package var bestEffortPublishes: UInt64 = 0
     package var scheduledPublishes: UInt64 = 0
+    /// Connections and joins that the lifecycle room has not been told of.
+    package var visitsDropped: UInt64 = 0
     package var fannedOut: UInt64 = 0
     package var entriesProposed: UInt64 = 0
     package var fetches: UInt64 = 0

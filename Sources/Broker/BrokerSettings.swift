@@ -96,6 +96,11 @@ package struct BrokerSettings: Sendable {
     package var presenceResend = Interval.milliseconds(500)
     /// How many more changes than two for each member may wait for a node, before it is told all members instead.
     package var presenceBacklog = 65_536
+    /// The room that gets the events of connections. Nil: there is none.
+    package var lifecycleRoom: RoomName?
+    /// With this many events waiting for that room's owner, new connections and joins are left out.
+    package var lifecycleBacklog = 250_000
+    package var mirrors: [MirrorSettings] = []
     package var rebalanceInterval = Interval.seconds(2)
     /// A node whose link is younger than this gets a leadership only if no other node can take it.
     package var settleIn = Interval.seconds(3)
@@ -171,8 +176,8 @@ package struct BrokerSettings: Sendable {
     /// The memory limit for keys that this node's file asks for.
     package var keyMemory = MemoryLimit()
     package var keyCategories = KeyCategories()
-    /// False for a node that only shows what a backup contains. Its scheduled messages stay where they are.
-    package var releasesScheduled = true
+    /// False for a node that only shows what a backup contains. Its scheduled messages and its tables stay as they are.
+    package var publishesByItself = true
     /// The highest feature level that this program supports.
     package var featureLevel = BrokerSettings.supportedFeatureLevel
     /// The feature level that the cluster had agreed on when this node last ran.

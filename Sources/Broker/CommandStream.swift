@@ -138,8 +138,8 @@ struct CommandStream {
     /// already, and because the commands behind them must keep their sequence numbers.
     mutating func takeOverdue(at now: Instant) -> [Command] {
         var overdue: [Command] = []
-        // The relay's own commands count as answered from the start, and may stand between others.
-        for row in commands.indices where !commands[row].isAnswered {
+        // The relay's own commands have no deadline, and may stand between others.
+        for row in commands.indices where !commands[row].isAnswered && commands[row].deadline < .distantFuture {
             guard commands[row].deadline <= now else { break }
             commands[row].isAnswered = true
             overdue.append(commands[row])

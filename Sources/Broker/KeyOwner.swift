@@ -131,6 +131,7 @@ final class KeyOwner: Owner {
 
     /// Adds commands to the entry that this turn proposes, which also gets the current time and a random seed.
     func gather(_ add: (inout KeyBatchWriter) -> Void) {
+        closeOldBatch()
         if batch == nil { batch = newBatch(withKeys { $0.takeUses() }) }
         add(&batch!)
         if batch!.byteCount >= context.settings.batchBytes, let entry = takeBatch() { enqueue(entry) }
@@ -332,9 +333,9 @@ final class KeyOwner: Owner {
     private func publish(_ publication: KeyPublication) {
         let isJSON = publication.payload.withUnsafeBytes { PayloadForm.isJSON($0) }
         let body = MessageBody(payload: publication.payload[...], isJSON: isJSON).encoded()
-        let nobody = RequestToken(session: SessionID(slot: .max, generation: .max), command: 0)
         let room = context.settings.channelNames.room(of: publication.channel)
-        context.hub.publish(nobody, room: room, body: body[...])
+        guard !context.settings.hub.keyedRooms.contains(room) else { return context.counters.publishesRefused += 1 }
+        context.hub.publish(.nobody, room: room, body: body[...])
     }
 
     // MARK: Clients that cache keys

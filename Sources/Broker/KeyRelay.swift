@@ -33,6 +33,9 @@ final class KeyRelay: Relay {
     private var nextPoll: Instant
     /// The hubs whose clients cache keys, one bit each.
     private var trackingHubs: UInt64 = 0
+    /// The shards with rooms that mirror keys, one bit each.
+    private var mirroringShards: UInt64 = 0
+    private var isTracking: Bool { trackingHubs | mirroringShards != 0 }
 
     init(partition: PartitionID, context: ShardContext) {
         let relay = RelayID(rawValue: context.random.next())
@@ -44,7 +47,7 @@ final class KeyRelay: Relay {
     // MARK: Owner
 
     override func ownerFound() {
-        if trackingHubs != 0 {
+        if isTracking {
             // Goes first, so that this owner reports every change after the reads that follow.
             tellOwnerOfTracking()
             tellTrackingHubs(.everything)
@@ -122,7 +125,7 @@ final class KeyRelay: Relay {
             CommandStream.Command(
                 bytes: unit.encoded()[...],
                 hub: context.settings.shard,
-                token: RequestToken(session: SessionID(slot: .max, generation: 0), command: 0),
+                token: .nobody,
                 deadline: .distantFuture,
                 isAnswered: true
             )
@@ -231,14 +234,20 @@ final class KeyRelay: Relay {
     /// Notes whether clients of a hub cache keys. The hub is then told of all changes (`keysChanged`), and that every
     /// key may have changed whenever some changes may have been missed.
     func track(hub: Int, _ isOn: Bool) {
-        let former = trackingHubs
-        let bit = UInt64(1) << UInt64(hub)
-        if isOn { trackingHubs |= bit } else { trackingHubs &= ~bit }
-        if (former == 0) != (trackingHubs == 0) { tellOwnerOfTracking() }
+        let wasTracking = isTracking
+        if isOn { trackingHubs |= 1 << UInt64(hub) } else { trackingHubs &= ~(1 << UInt64(hub)) }
+        if wasTracking != isTracking { tellOwnerOfTracking() }
+    }
+
+    /// The same for a shard's mirrors.
+    func mirror(at shard: Int, _ isOn: Bool) {
+        let wasTracking = isTracking
+        if isOn { mirroringShards |= 1 << UInt64(shard) } else { mirroringShards &= ~(1 << UInt64(shard)) }
+        if wasTracking != isTracking { tellOwnerOfTracking() }
     }
 
     private func tellOwnerOfTracking() {
-        if let owner { context.send(.trackKeys(partition, isOn: trackingHubs != 0), to: owner) }
+        if let owner { context.send(.trackKeys(partition, isOn: isTracking), to: owner) }
     }
 
     /// A former owner's late message is not ignored, because dropping a copy too often does no harm.
@@ -251,6 +260,9 @@ final class KeyRelay: Relay {
         for hub in 0..<context.settings.shards where trackingHubs & (UInt64(1) << UInt64(hub)) != 0 {
             // Another hub would take the token for one of its own.
             context.answer(.keysChanged(changes, by: author?.hub == hub ? author?.token : nil), to: hub)
+        }
+        for shard in 0..<context.settings.shards where mirroringShards & (UInt64(1) << UInt64(shard)) != 0 {
+            context.post(.keysChanged(changes), to: shard)
         }
     }
 

@@ -202,6 +202,9 @@ package enum ShardMessage: Sendable {
     case keyRead(hub: Int, RequestToken, PartitionID, unit: ArraySlice<UInt8>)
     case cancelWait(PartitionID, ticket: UInt64)
     case trackKeys(hub: Int, PartitionID, isOn: Bool)
+    /// From a shard with mirrors to the relay of a key partition, and back.
+    case mirrorKeys(shard: Int, PartitionID, isOn: Bool)
+    case keysChanged(KeyChanges)
     /// From the control group's shard to the others.
     case control([UInt8])
     /// To the control group's shard, once a second: the loads of the sender.

@@ -25,6 +25,8 @@ class Owner {
     final var meter = LoadMeter()
     final var lastHousekeeping: Instant
     private final var logTime = LogTime()
+    private final var batchBegan = Instant.zero
+    private static let gatheringTime = Interval.milliseconds(10)
 
     final var now: Instant { context.now }
 
@@ -115,6 +117,14 @@ class Owner {
     /// Queues a complete entry behind those that already wait.
     final func enqueue(_ entry: [UInt8]) { queued.append(entry) }
     final var hasQueued: Bool { !queued.isEmpty }
+
+    /// Call it before a command is gathered. An entry has the time of its first command, so it only takes further ones
+    /// for a moment. Otherwise a lock of 2 s that is taken at the end of a disk's stall of 1 s would live for 1 s.
+    final func closeOldBatch() {
+        if hasBatch, now - batchBegan <= Owner.gatheringTime { return }
+        if let entry = takeBatch() { enqueue(entry) }
+        batchBegan = now
+    }
 
     /// Proposes the gathered commands to Raft. Entries that Raft cannot accept yet stay queued, in order.
     ///

@@ -92,10 +92,7 @@ final class PresenceOwner {
 
     /// Only members of the cluster are called, because other nodes may be too old for that.
     private func isThere(_ node: NodeID) -> Bool {
-        guard node != context.settings.node else { return true }
-        guard context.control.member(node) != nil else { return false }
-        let heard = context.peers.first { $0.id == node }?.lastHeard ?? .zero
-        return context.now - max(heard, context.begunAt) <= context.settings.presenceGrace
+        node == context.settings.node || context.control.member(node) != nil && !context.isLongSilent(node)
     }
 
     private func flush(_ line: Line) {

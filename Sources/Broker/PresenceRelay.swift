@@ -10,6 +10,8 @@ final class PresenceRelay {
         /// This node's members, by id.
         var members: [UInt64: PresenceMember] = [:]
         var watchers: [(hub: Int, serial: UInt64)] = []
+        /// Those who wait for the list, and watch from then on.
+        var newcomers: [(hub: Int, serial: UInt64)] = []
         /// Nil without watchers.
         var view: PresenceView?
         /// What the watchers have not been told yet.
@@ -49,23 +51,38 @@ final class PresenceRelay {
             feed?.append(.left(name, id: id))
             removeIfUnused(name)
         case .watch(let name, let hub, let serial, let since):
-            let room = room(name)
-            room.watchers.append((hub, serial))
-            guard room.view == nil else { return }
-            room.view = PresenceView(since: since)
-            size += 1
-            feed?.append(.watch(name), isPressing: true)
-            flush()
-        case .unwatch(let name, let hub):
+            room(name).watchers.append((hub, serial))
+            watch(name, since: since)
+        case .follow(let name, let hub, let serial):
+            room(name).newcomers.append((hub, serial))
+            watch(name, since: context.wall)
+            welcomeNewcomers(name)
+        case .unwatch(let name, let hub, let serial):
             guard let room = rooms[name], room.view != nil else { return }
-            room.watchers.removeAll { $0.hub == hub }
-            guard room.watchers.isEmpty else { return }
+            room.watchers.removeAll { $0 == (hub, serial) }
+            room.newcomers.removeAll { $0 == (hub, serial) }
+            guard room.watchers.isEmpty, room.newcomers.isEmpty else { return }
             room.view = nil
             size -= 1
             feed?.append(.unwatch(name))
             removeIfUnused(name)
         case .ask(let query, let hub, let token): ask(query, PresenceQuestions.Asker(hub: hub, token: token))
         }
+    }
+
+    private func watch(_ name: RoomName, since: Timestamp) {
+        guard let room = rooms[name], room.view == nil else { return }
+        room.view = PresenceView(since: since)
+        size += 1
+        feed?.append(.watch(name), isPressing: true)
+        flush()
+    }
+
+    private func welcomeNewcomers(_ name: RoomName) {
+        guard let room = rooms[name], !room.newcomers.isEmpty, let list = room.view?.list else { return }
+        for (hub, serial) in room.newcomers { context.tell(.presenceListed(serial: serial, list), to: hub) }
+        room.watchers += room.newcomers
+        room.newcomers = []
     }
 
     private func room(_ name: RoomName) -> Room {
@@ -185,6 +202,10 @@ final class PresenceRelay {
             case .left(let name, let id): change(name) { $0.view?.leave(id) }
             case .list(let name, let part, let isFirst, let isLast):
                 change(name) { $0.view?.take(part, isFirst: isFirst, isLast: isLast) }
+                guard isLast, rooms[name]?.newcomers.isEmpty == false else { continue }
+                // Their list has these changes already.
+                tellChanges()
+                welcomeNewcomers(name)
             case .answer(let token, let page):
                 // A page must not follow changes that are newer than it.
                 tellChanges()

@@ -15,10 +15,14 @@ struct PresenceView {
 
     init(since: Timestamp) { self.since = since }
 
+    /// Sorted by id. Nil until the first list is complete.
+    var list: [PresenceMember]? { members?.values.sorted { $0.id < $1.id } }
+
     mutating func join(_ member: PresenceMember) -> [PresenceEvent] {
         guard members != nil else { return [] }
         guard let former = members?.updateValue(member, forKey: member.id) else { return [.joined(member)] }
-        return former == member ? [] : [.left(former), .joined(member)]
+        if former == member { return [] }
+        return former.isSameVisit(as: member) ? [.updated(member)] : [.left(former), .joined(member)]
     }
 
     mutating func leave(_ id: UInt64) -> [PresenceEvent] {
@@ -34,9 +38,15 @@ struct PresenceView {
         let former = members
         let listed = Dictionary(list.map { ($0.id, $0) }) { $1 }
         members = listed
-        let gone = (former ?? [:]).values.filter { listed[$0.id] != $0 }
-        let come = list.filter { member in former.map { $0[member.id] != member } ?? (member.since >= since) }
+        let gone = (former ?? [:]).values.filter { listed[$0.id]?.isSameVisit(as: $0) != true }
+        let come = list.filter { member in
+            former.map { $0[member.id]?.isSameVisit(as: member) != true } ?? (member.since >= since)
+        }
+        let changed = list.filter { member in
+            former?[member.id].map { $0 != member && $0.isSameVisit(as: member) } ?? false
+        }
         func isEarlier(_ a: PresenceMember, _ b: PresenceMember) -> Bool { (a.since, a.id) < (b.since, b.id) }
         return gone.sorted(by: isEarlier).map { .left($0) } + come.sorted(by: isEarlier).map { .joined($0) }
+            + changed.map { .updated($0) }
     }
 }

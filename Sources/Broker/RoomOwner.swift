@@ -1,3 +1,4 @@
+import Hubs
 import PeerProtocol
 import Primitives
 import Raft
@@ -5,13 +6,21 @@ import Rooms
 
 /// The owner of a partition of rooms: it orders publishes, sends them to the subscribers' nodes, and serves histories.
 final class RoomOwner: Owner {
+    /// A read that waits for a majority.
+    private enum Read {
+        case history(FetchRequest)
+        case table(TableQuery, token: UInt64)
+    }
+
     /// The rooms of the partition.
     var state: PartitionState
     private(set) var audience: Audience
     /// Nil until a relay needs it in this term.
     private(set) var presence: PresenceOwner?
+    /// Nil until the cluster knows tables.
+    private var tables: TableKeeper?
     private var batch: CommandBatchWriter?
-    private var reads = ConfirmedReads<(request: FetchRequest, node: NodeID)>()
+    private var reads = ConfirmedReads<(read: Read, node: NodeID)>()
     var histories = HistoryReads()
     private var endings = RoomEndings()
     private var sweep = SweepSchedule()
@@ -67,6 +76,7 @@ final class RoomOwner: Owner {
 
     override func ended() {
         presence = nil
+        tables.take()?.end()
         audience = Audience(context.settings.channelNames)
         reads = ConfirmedReads()
         endings.ownershipEnded()
@@ -94,6 +104,7 @@ final class RoomOwner: Owner {
 
     /// Adds commands to the entry that this turn will propose.
     func gather(_ add: (inout CommandBatchWriter) -> Void) {
+        closeOldBatch()
         if batch == nil { batch = CommandBatchWriter(timestamp: timeOfEntry()) }
         add(&batch!)
         if batch!.byteCount >= context.settings.batchBytes, let entry = takeBatch() { enqueue(entry) }
@@ -157,6 +168,9 @@ final class RoomOwner: Owner {
                 case .released(let room, let epoch, let publication):
                     context.counters.scheduledPublishes += 1
                     _ = spread(publication, in: room, epoch)
+                case .changed(let room, let epoch, let publication):
+                    tables?.applied(to: room, isRefused: publication == nil)
+                    if let publication { _ = spread(publication, in: room, epoch) }
                 case .published, .cursorsMoved: break
                 }
                 continue
@@ -229,14 +243,30 @@ final class RoomOwner: Owner {
         context.send(.noted(partition, token: token), to: node)
     }
 
-    func answer(_ query: ChannelQuery) -> ChannelReply {
+    func receive(_ query: ChannelQuery, token: UInt64, from node: NodeID) {
+        let reply: ChannelReply
         switch query {
-        case .names(let glob): .names(audience.rooms(matching: glob))
-        case .counts(let rooms): .counts(rooms.map { audience.subscribers(of: $0) })
-        case .patterns: .patterns(audience.allPatterns)
+        case .names(let glob): reply = .names(audience.rooms(matching: glob))
+        case .counts(let rooms): reply = .counts(rooms.map { audience.subscribers(of: $0) })
+        case .patterns: reply = .patterns(audience.allPatterns)
         case .scheduled(let room, let place, let limit):
-            .scheduled(state.scheduled(in: room, after: place, limit: limit))
+            reply = .scheduled(state.scheduled(in: room, after: place, limit: limit))
+        case .table(let query):
+            // The relay asks again if it gets no answer.
+            if reads.count < context.settings.pendingFetches { _ = confirm(.table(query, token: token), for: node) }
+            return
         }
+        context.send(.channelReply(partition, token: token, reply), to: node)
+    }
+
+    // MARK: Tables
+
+    private func keepTables() {
+        guard let tables else {
+            if context.hub.takesOrders { tables = TableKeeper(partition, context) }
+            return
+        }
+        for command in tables.next(&state, at: time) { gather { $0.change(command) } }
     }
 
     // MARK: Scheduled messages
@@ -249,7 +279,7 @@ final class RoomOwner: Owner {
 
     /// Proposes the scheduled messages that are due, unless earlier entries still wait for Raft.
     private func releaseDue() {
-        guard let due = withState({ $0.nextRelease }), !hasQueued, context.settings.releasesScheduled else { return }
+        guard let due = withState({ $0.nextRelease }), !hasQueued else { return }
         // An entry that is being gathered has its time already, and no message may get one before its own.
         let time = batch?.timestamp ?? timeOfEntry()
         guard due <= time else { return }
@@ -273,11 +303,15 @@ final class RoomOwner: Owner {
         guard reads.count < context.settings.pendingFetches else {
             return context.send(request.reply(.busy), to: node)
         }
-        if reads.join((request, node)) { return }
-        guard reads.ask((request, node), &replica.raft) else {
-            return context.send(request.reply(.notOwner(nil)), to: node)
-        }
+        if !confirm(.history(request), for: node) { context.send(request.reply(.notOwner(nil)), to: node) }
+    }
+
+    /// Asks a majority whether this replica still leads. Returns false if it knows that it does not.
+    private func confirm(_ read: Read, for node: NodeID) -> Bool {
+        if reads.join((read, node)) { return true }
+        guard reads.ask((read, node), &replica.raft) else { return false }
         replica.mark()
+        return true
     }
 
     override func closeReads() { reads.close() }
@@ -285,7 +319,14 @@ final class RoomOwner: Owner {
     override func serveReads(_ answers: [ReadState]) {
         guard !reads.isEmpty else { return }
         reads.note(answers)
-        for (read, _) in reads.takeReady(applied: replica.raft.appliedIndex) { answer(read.request, to: read.node) }
+        for ((read, node), _) in reads.takeReady(applied: replica.raft.appliedIndex) {
+            switch read {
+            case .history(let request): answer(request, to: node)
+            case .table(let query, let token):
+                let page = state.page(query, at: max(state.now, context.wall))
+                context.send(.channelReply(partition, token: token, .table(page)), to: node)
+            }
+        }
     }
 
     private func answer(_ request: FetchRequest, to node: NodeID) {
@@ -323,7 +364,10 @@ final class RoomOwner: Owner {
 
     override func housekeep() {
         presence?.tick()
-        if isServing { releaseDue() }
+        if isServing, context.settings.publishesByItself {
+            releaseDue()
+            keepTables()
+        }
         guard isServing, now >= nextCare else { return }
         nextCare = now + context.settings.raftTick
         if mayHouseOver {

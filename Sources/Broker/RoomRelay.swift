@@ -64,12 +64,21 @@ final class RoomRelay: Relay {
     private var cursorsDue: Instant?
     /// Nil until a hub or the owner needs it.
     private var presence: PresenceRelay?
+    /// Nil unless the lifecycle room is in this partition.
+    private var lifecycle: LifecycleFeed?
+    /// Stands for `lifecycle` where requests name their hub.
+    private static let ownHub = -1
 
     init(partition: PartitionID, context: ShardContext) {
         let relay = RelayID(rawValue: context.random.next())
         lastPublish = context.now
         requests = OwnerRequests(of: relay)
         super.init(partition: partition, relay: relay, context: context)
+        let settings = context.settings
+        if let room = settings.lifecycleRoom, settings.hub.map.partition(of: room) == partition {
+            let name = settings.nodes.first { $0.id == settings.node }?.name ?? ""
+            lifecycle = LifecycleFeed(room: room, node: settings.node, name: name, queueMax: settings.lifecycleBacklog)
+        }
     }
 
     // MARK: Owner
@@ -124,6 +133,7 @@ final class RoomRelay: Relay {
         super.tick()
         presence?.tick()
         if owner != nil {
+            if lifecycle != nil { feedLifecycle() }
             askAgain()
             registerWanted()
             for token in requests.tokens where !requests.isSent(token) { send(request: token) }
@@ -158,6 +168,10 @@ final class RoomRelay: Relay {
             context.counters.publishesRefused += 1
             return fail(command, refusal)
         }
+        enqueue(command)
+    }
+
+    private func enqueue(_ command: CommandStream.Command) {
         // The partition forgets idle relays after ten minutes. A new name avoids any dependence on what it still
         // remembers.
         if isStreamEmpty, now - lastPublish > .seconds(300) { renameStream() }
@@ -177,12 +191,19 @@ final class RoomRelay: Relay {
         noteProgress()
         for result in results.results {
             guard let (token, hub, isCounted) = decide(result.sequence) else { continue }
+            guard hub != RoomRelay.ownHub else {
+                lifecycle?.decided(token.command, result.outcome)
+                continue
+            }
             let answer: Result<PublishOutcome, RequestError>
             switch result.outcome {
-            case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed: answer = .success(result.outcome)
+            case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed, .unmet:
+                answer = .success(result.outcome)
             default:
                 // The command was refused because of a limit, or because of earlier commands of its producer.
-                if result.outcome == .limitReached { context.counters.publishesRefused += 1 }
+                if result.outcome == .limitReached || result.outcome == .tableFull {
+                    context.counters.publishesRefused += 1
+                }
                 answer = .failure(.refused(result.outcome))
             }
             context.tell(
@@ -452,6 +473,7 @@ final class RoomRelay: Relay {
         case .fetch(_, let hub, let fetch):
             context.tell(.fetched(token: fetch.token, fetch.room, .failure(error)), to: hub)
         case .announce(_, _, let hub, let request): context.tell(.received(request, .failure(error)), to: hub)
+        case .channels(_, RoomRelay.ownHub, _): lifecycle?.read(nil)
         case .channels(_, let hub, let number):
             context.tell(.channelReply(token: number, partition, .failure(error)), to: hub)
         case .counts(_, let hub, let number), .patterns(let hub, let number):
@@ -528,11 +550,31 @@ final class RoomRelay: Relay {
             context.tell(.counted(token: number), to: hub)
         case (.announce(_, _, let hub, let request)?, .received(let receivers)):
             context.tell(.received(request, .success(receivers)), to: hub)
+        case (.channels(_, RoomRelay.ownHub, _)?, .channels(.table(let page))): lifecycle?.read(page)
         case (.channels(_, let hub, let number)?, .channels(let reply)):
             context.tell(.channelReply(token: number, partition, .success(reply)), to: hub)
         default: return
         }
         requests.remove(token)
+    }
+
+    // MARK: Lifecycle
+
+    func report(_ visit: VisitChange) { lifecycle?.add(visit) }
+
+    /// These commands never time out, so each of them is decided once however long the owner is away.
+    private func feedLifecycle() {
+        context.counters.visitsDropped = lifecycle?.dropped ?? 0
+        guard context.hub.takesOrders, refusal(of: []) == nil else { return }
+        let hub = RoomRelay.ownHub
+        for request in lifecycle?.next(at: now) ?? [] {
+            switch request {
+            case .read(let query): ask(.channels(.table(query), hub: hub, token: 0))
+            case .publish(let command, let number):
+                let (bytes, token) = (command.encoded()[...], RequestToken(session: .node, command: number))
+                enqueue(CommandStream.Command(bytes: bytes, hub: hub, token: token, deadline: .distantFuture))
+            }
+        }
     }
 
     // MARK: Cursors

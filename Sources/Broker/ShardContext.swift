@@ -52,6 +52,8 @@ final class ShardContext {
     /// When the next chunk of a snapshot may be sent.
     private(set) var transferDue = Instant.zero
     var busyNames: BusyNames
+    /// The mirrors of the rooms that this shard owns.
+    var mirrors: [KeyMirror] = []
     /// Pending reads of the log.
     private var reads: [UInt64: LogReading] = [:]
     private var lastRead: UInt64 = 0
@@ -151,6 +153,12 @@ final class ShardContext {
     func isHeard(_ node: NodeID) -> Bool {
         node == settings.node
             || peers.contains { $0.id == node && $0.isUp && now - $0.lastHeard <= settings.degradedAfter }
+    }
+
+    /// True if the node has not been heard for so long that its clients count as gone.
+    func isLongSilent(_ node: NodeID) -> Bool {
+        let heard = peers.first { $0.id == node }?.lastHeard ?? .zero
+        return node != settings.node && now - max(heard, begunAt) > settings.presenceGrace
     }
 
     /// Returns the voter with the longest log among the nodes that can take over. Nodes whose link is new are used only

@@ -23,6 +23,8 @@ final class SnapshotSaver {
     private var savedKeyBytes: Int
 
     private var keyBytes: Int? { replica.keyOwner?.withState { $0.keyspace.keyBytes } }
+    /// A snapshot contains the tables of keyed rooms, too.
+    private var tableBytes: Int { replica.roomOwner?.withState { $0.tableBytes } ?? 0 }
 
     init(_ replica: Replica, lastIndex: LogIndex, _ context: ShardContext) {
         self.replica = replica
@@ -58,6 +60,7 @@ final class SnapshotSaver {
         if let bytes = keyBytes, bytesSince < max(context.settings.keySnapshotBytes, min(bytes, savedKeyBytes)) {
             return
         }
+        guard bytesSince >= tableBytes / 2 else { return }
         save()
     }
 
@@ -69,6 +72,7 @@ final class SnapshotSaver {
         case .rooms(let owner):
             let (format, floor) = owner.withState { ($0.format, $0.logFloor) }
             return format >= PartitionState.endingFormat && floor > replica.raft.firstIndex
+                && context.now - savedAt >= context.settings.cleanup * UInt64(1 + tableBytes >> 24)
         case .keys(let owner):
             // Each snapshot writes all keys, so the more there are, the less often it is taken.
             let (version, bytes) = owner.withState { ($0.keyspace.version, $0.keyspace.keyBytes) }

@@ -92,9 +92,10 @@ package struct SubscribeRequest: Equatable, Sendable {
     package var data: ArraySlice<UInt8> = []
     /// Our extension: at-least-once delivery with acknowledgements.
     package var acknowledgement: AcknowledgementRequest?
-    /// Unsupported members that would change which messages are sent (`tf`, `type`). If there are any, refuse the
-    /// command with 108. Members such as `delta` are only offers, which the result would confirm, so they can be
-    /// ignored.
+    package var map = MapRequest()
+    /// Unsupported members that would change which messages are sent (`tf`, other values of `type`). If there are any,
+    /// refuse the command with 108. Members such as `delta` are only offers, which the result would confirm, so they
+    /// can be ignored.
     package var unsupported: [StaticStringName] = []
 }
 
@@ -129,8 +130,11 @@ package struct PublishRequest: Equatable, Sendable {
     package var tags: ArraySlice<UInt8> = []
     /// Nil: the message is published at once. Only the server API has these members.
     package var schedule: ScheduleFields?
-    /// Unsupported members that would change the meaning: `type`, `delta`, `version`, `version_epoch`, and
-    /// `skip_history` if true.
+    /// The row of a keyed room that is set or removed. Nil for an ordinary publish.
+    package var key: [UInt8]?
+    package var isRemoval = false
+    /// Unsupported members that would change the meaning: other values of `type`, `delta`, `version`, `version_epoch`,
+    /// and `skip_history` if true.
     package var unsupported: [StaticStringName] = []
 }
 

@@ -248,7 +248,10 @@ private struct CommandReader {
                 if isPresent { request.acknowledgement = acknowledgement }
             case "join_leave": request.wantsJoinLeave = try reader.boolean()
             case "tf": if try !reader.isUnused() { request.unsupported.append("tf") }
-            case "type": if try !reader.isUnused() { request.unsupported.append("type") }
+            case "type": if !request.map.set(kind: try reader.choice()) { request.unsupported.append("type") }
+            case "phase": if !request.map.set(phase: try reader.number()) { reader.isBad = true }
+            case "cursor": if !request.map.set(cursor: try reader.text()) { reader.isBad = true }
+            case "limit": request.map.limit = Int32(clamping: try reader.number())
             case "flag": request.rejectsUnrecovered = SubscribeRequest.rejectsUnrecovered(try reader.number())
             default: try reader.skip()
             }

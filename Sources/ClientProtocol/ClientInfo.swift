@@ -5,6 +5,8 @@ package struct ClientInfo: Equatable, Sendable {
     /// JSON about the connection and the subscription. Omitted if empty.
     package var connectionInfo: ArraySlice<UInt8>
     package var channelInfo: ArraySlice<UInt8>
+    /// Our extension: JSON that a member of a room has set itself.
+    package var data: [UInt8]?
 
     package init(
         user: ArraySlice<UInt8>,

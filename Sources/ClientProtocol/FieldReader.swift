@@ -151,8 +151,15 @@ struct FieldReader {
 
     /// Returns true if the next value requests nothing: null, false, 0, or an empty string, object or array. Used for
     /// members that are refused, but that SDKs may send with an empty value.
-    mutating func isUnused() throws(JSONError) -> Bool {
+    mutating func isUnused() throws(JSONError) -> Bool { isUnused(try scanner.value()) }
+
+    /// Reads a member whose numbers stand for kinds. Returns 0 if it requests nothing, and `.max` if it is no number.
+    mutating func choice() throws(JSONError) -> UInt64 {
         let value = try scanner.value()
+        return isUnused(value) ? 0 : scanner.unsigned(value) ?? .max
+    }
+
+    private func isUnused(_ value: JSONValue) -> Bool {
         switch value.kind {
         case .null: return true
         case .boolean: return scanner.boolean(value) == false

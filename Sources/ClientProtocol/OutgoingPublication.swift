@@ -14,6 +14,9 @@ package struct OutgoingPublication: Equatable, Sendable {
     package var info: ClientInfo?
     /// Our extension: how often this consumer has been given the message, from the second time on. Omitted if 0.
     package var attempt: UInt64 = 0
+    /// The row of a keyed room that it sets or removes.
+    package var key: [UInt8]?
+    package var isRemoval = false
 
     package init(
         data: ArraySlice<UInt8>,
@@ -31,5 +34,18 @@ package struct OutgoingPublication: Equatable, Sendable {
         self.id = id
         self.tags = tags
         self.info = info
+    }
+
+    /// The publication as a webhook's receiver gets it.
+    ///
+    /// - Parameter missed: how many publications before it were gone before they could be sent.
+    package func json(in room: ArraySlice<UInt8>, missed: UInt64) -> [UInt8] {
+        var out: [UInt8] = []
+        var fields = MessageWriter(.json, &out)
+        fields.text("channel", 0, room, &out)
+        write(&fields, &out)
+        if missed > 0 { fields.number("missed", 0, missed, &out) }
+        fields.end(&out)
+        return out
     }
 }

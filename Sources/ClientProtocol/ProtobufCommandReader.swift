@@ -164,7 +164,10 @@ struct ProtobufCommandReader {
             case 11: request.wantsJoinLeave = boolean(field)
             case 13: if !bytes(field).isEmpty { request.unsupported.append("tf") }
             case 14: request.rejectsUnrecovered = SubscribeRequest.rejectsUnrecovered(number(field))
-            case 15: if number(field) != 0 { request.unsupported.append("type") }
+            case 15: if !request.map.set(kind: number(field)) { request.unsupported.append("type") }
+            case 16: if !request.map.set(phase: number(field)) { isBad = true }
+            case 17: if !request.map.set(cursor: text(field)) { isBad = true }
+            case 18: request.map.limit = Int32(clamping: number(field))
             case 1001:
                 var acknowledgement = AcknowledgementRequest()
                 var reader = ProtobufReader(bytes(field))
@@ -198,6 +201,7 @@ struct ProtobufCommandReader {
 
     private mutating func publish(_ message: ArraySlice<UInt8>) throws(ClientFrameError) -> PublishRequest {
         var request = PublishRequest()
+        var type: UInt64 = 0
         var tags: [UInt8] = []
         var object = JSONObjectWriter()
         var reader = ProtobufReader(message)
@@ -205,7 +209,9 @@ struct ProtobufCommandReader {
             switch field.number {
             case 1: request.channel = channel(field)
             case 2: request.data = bytes(field)
-            case 3: if number(field) != 0 { request.unsupported.append("type") }
+            case 3: type = number(field)
+            case 4: request.key = Array(text(field, limit: PublishRequest.keyLimit))
+            case 5: request.isRemoval = boolean(field)
             case 1001: request.idempotencyKey = text(field, limit: limits.name)
             case 1002: request.producer = try producer(field)
             case 1003: request.timeToLive = number(field)
@@ -224,7 +230,8 @@ struct ProtobufCommandReader {
         // Protobuf only has bytes, so a payload that is valid JSON counts as JSON for JSON clients.
         request.isBinary = !request.data.withUnsafeBytes(PayloadForm.isJSON)
         requireChannel(request.channel)
-        if request.data.isEmpty { isBad = true }
+        request.finish(type: type)
+        if request.data.isEmpty, !request.isRemoval { isBad = true }
         return request
     }
 

@@ -1,16 +1,32 @@
 import Primitives
 
 extension PublishRequest {
+    /// The longest key that clients and backends may choose.
+    static let keyLimit = 255
+
     /// Reads a publish of the client protocol. It is invalid without a channel, or without exactly one of `data` and
-    /// `b64data`.
+    /// `b64data`, unless it removes a key.
     static func read(_ reader: inout FieldReader, limits: ClientProtocolLimits) throws(JSONError) -> PublishRequest {
         var request = PublishRequest()
         var payloads = 0
+        var type: UInt64 = 0
         try reader.object { (reader, name) throws(JSONError) in
-            if try request.member(name, &reader, limits) { payloads += 1 }
+            switch name {
+            case "type": type = try reader.choice()
+            case "key": request.key = Array(try reader.text(limit: keyLimit))
+            case "removed": request.isRemoval = try reader.boolean()
+            default: if try request.member(name, &reader, limits) { payloads += 1 }
+            }
         }
-        if request.channel.isEmpty || payloads != 1 { reader.isBad = true }
+        request.finish(type: type)
+        if request.channel.isEmpty || payloads != 1 && !request.isRemoval { reader.isBad = true }
         return request
+    }
+
+    /// Only with the type 1 do `key` and `removed` count.
+    mutating func finish(type: UInt64) {
+        if type == 1 { key = key ?? [] } else { (key, isRemoval) = (nil, false) }
+        if type > 1 { unsupported.append("type") }
     }
 
     /// Reads one member. Returns true if it was the payload.
@@ -34,7 +50,6 @@ extension PublishRequest {
         case "ttl_ms": timeToLive = try reader.number()
         case "tags": tags = try PublishRequest.tags(&reader)
         case "producer": producer = try PublishRequest.producer(&reader, limits)
-        case "type": if try !reader.isUnused() { unsupported.append("type") }
         case "delta": if try !reader.isUnused() { unsupported.append("delta") }
         case "skip_history": if try !reader.isUnused() { unsupported.append("skip_history") }
         case "version": if try !reader.isUnused() { unsupported.append("version") }

@@ -156,6 +156,8 @@ extension OutgoingPublication {
     /// Used in pushes, histories and recoveries.
     func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
         fields.payload(4, data, form, &out)
+        if let key { fields.text("key", 11, key[...], &out) }
+        if isRemoval { fields.boolean("removed", 12, true, &out) }
         if offset > 0 { fields.number("offset", 6, offset, &out) }
         if time > 0 { fields.number("time", 9, time, &out) }
         if !id.isEmpty { fields.text("id", 1001, id, &out) }
@@ -171,5 +173,6 @@ extension ClientInfo {
         fields.text("client", 2, client, &out)
         if !connectionInfo.isEmpty { fields.value("conn_info", 3, connectionInfo, &out) }
         if !channelInfo.isEmpty { fields.value("chan_info", 4, channelInfo, &out) }
+        if let data { fields.value("data", 1001, data[...], &out) }
     }
 }

@@ -63,6 +63,10 @@ package enum ServerResult: Sendable {
     case unschedule(wasWaiting: Bool)
     case historyRemove(removed: UInt64)
     case sessions(ServerMethod, SessionReport)
+    /// `published` is nil for rooms without positions.
+    case report(SessionReport, published: UInt64?)
+    case table(ServerMethod, TableResult)
+    case webhookRetry
 
     /// The name of the result among the replies of a batch.
     private var name: StaticString {
@@ -83,6 +87,13 @@ package enum ServerResult: Sendable {
         case .sessions(.connections, _): "connections"
         case .sessions(.channels, _): "channels"
         case .sessions: "info"
+        case .report: "report"
+        case .table(.mapPublish, _): "map_publish"
+        case .table(.mapRemove, _): "map_remove"
+        case .table(.mapReadState, _): "map_read_state"
+        case .table(.mapStats, _): "map_stats"
+        case .table: "map_clear"
+        case .webhookRetry: "webhook_retry"
         }
     }
 
@@ -111,6 +122,11 @@ package enum ServerResult: Sendable {
         case .unschedule(let wasWaiting): fields.boolean("cancelled", 0, wasWaiting, &out)
         case .historyRemove(let removed): fields.number("removed", 0, removed, &out)
         case .sessions(let method, let report): report.write(as: method, &fields, &out)
+        case .report(let report, let published):
+            if let published { fields.number("published", 0, published, &out) }
+            report.write(as: .report, &fields, &out)
+        case .table(_, let result): result.write(&fields, &out)
+        case .webhookRetry: break
         }
     }
 }

@@ -16,6 +16,14 @@ package enum ServerMethod: String, CaseIterable, Sendable {
     case connections
     case channels
     case info
+    case report
+    case mapPublish = "map_publish"
+    case mapRemove = "map_remove"
+    case mapReadState = "map_read_state"
+    case mapReadStream = "map_read_stream"
+    case mapStats = "map_stats"
+    case mapClear = "map_clear"
+    case webhookRetry = "webhook_retry"
 }
 
 /// What a request to the server API asks for. Its byte slices share the storage of the body.
@@ -33,12 +41,18 @@ package enum ServerCall: Equatable, Sendable {
     case scheduled(channel: ArraySlice<UInt8>, after: ScheduleCursor, limit: Int)
     case unschedule(channel: ArraySlice<UInt8>, id: ArraySlice<UInt8>)
     case sessions(SessionCall)
+    /// What has become of a room's messages.
+    case report(SessionCall, channel: ArraySlice<UInt8>)
+    indirect case table(TableCall)
+    /// Sends a webhook's dead letters again.
+    case webhookRetry(name: String)
 
     /// The calls that this one consists of, in order. Each of them is one request to the broker, or to all nodes.
     package var steps: [ServerCall] {
         switch self {
         case .broadcast(let requests): requests.map { .publish($0) }
         case .batch(let calls, _): calls.flatMap(\.steps)
+        case .report(let call, let channel): [.sessions(call), .history(HistoryRequest(channel: channel))]
         default: [self]
         }
     }
@@ -47,7 +61,8 @@ package enum ServerCall: Equatable, Sendable {
         switch self {
         case .history, .presence, .scheduled: true
         case .sessions(let call): [.connections, .channels, .info].contains(call.method)
-        case .publish, .broadcast, .batch, .presenceStats, .historyRemove, .unschedule: false
+        case .table(let call): call.method == .mapReadState
+        case .publish, .broadcast, .batch, .presenceStats, .historyRemove, .unschedule, .report, .webhookRetry: false
         }
     }
 }
@@ -63,7 +78,15 @@ extension ServerAPI {
         case .publish: return .publish(try decodePublish(body, limits: limits))
         case .broadcast: return .broadcast(try decodeBroadcast(body, limits: limits))
         case .batch: return try decodeBatch(body, limits)
-        case .history: return .history(try decodeHistory(body, limits))
+        case .history, .mapReadStream: return .history(try decodeHistory(body, limits))
+        case .mapPublish, .mapRemove, .mapReadState, .mapStats, .mapClear:
+            return .table(try TableCall(method, body, limits))
+        case .webhookRetry:
+            var name: ArraySlice<UInt8> = []
+            try readFields(body, limits, [("name", "the name of a webhook")], example: #"{"name":"crm"}"#) {
+                (_, reader) throws(JSONError) in name = try reader.text(limit: 64)
+            }
+            return .webhookRetry(name: String(decoding: name, as: UTF8.self))
         case .presence:
             var page = PageRequest()
             let fields = [("limit", "a whole number"), ("cursor", "the cursor in the former page's result")]
@@ -75,10 +98,11 @@ extension ServerAPI {
         case .historyRemove: return .historyRemove(channel: try readRoom(body, limits, []) { _, _ in })
         case .scheduled: return try decodeScheduled(body, limits)
         case .unschedule: return try decodeUnschedule(body, limits)
-        case .subscribe, .unsubscribe, .disconnect, .refresh, .connections, .channels, .info:
+        case .subscribe, .unsubscribe, .disconnect, .refresh, .connections, .channels, .info, .report:
             guard let call = try SessionCall(method, body, limits: limits) else {
                 preconditionFailure("\(method) has no fields")
             }
+            if case .report(let channel) = call.action { return .report(call, channel: channel) }
             return .sessions(call)
         }
     }
@@ -109,6 +133,18 @@ extension ServerAPI {
             throw BodyRefusal(isJSON: true, message: "unknown method \"\(name.prefix(40))\": there are \(known)")
         }
         return try decode(method, parameters, limits: limits)
+    }
+
+    /// Reads the data of the call `vencejo.presence`, by which a member of a room describes itself.
+    package static func decodeMemberData(
+        _ body: ArraySlice<UInt8>,
+        limits: ClientProtocolLimits
+    ) throws(BodyRefusal) -> (channel: ArraySlice<UInt8>, data: ArraySlice<UInt8>) {
+        var data: ArraySlice<UInt8> = []
+        let channel = try readRoom(body, limits, [("data", "JSON with at most 64 levels")]) {
+            (_, reader) throws(JSONError) in data = try reader.raw()
+        }
+        return (channel, data.elementsEqual("null".utf8) ? [] : data)
     }
 
     private static func decodeHistory(

@@ -11,6 +11,8 @@ package struct SessionCall: Equatable, Sendable {
         /// Counts the connections in the rooms whose names match. An empty pattern matches all.
         case channels(pattern: ArraySlice<UInt8>)
         case info
+        /// Sums up what has become of a room's messages.
+        case report(channel: ArraySlice<UInt8>)
     }
 
     /// The most connections in one list.
@@ -127,8 +129,8 @@ private struct SessionFields {
         case .connections: ["user", "client", "channel", "address", "sort", "limit", "expression"]
         case .channels: ["pattern"]
         case .info: []
-        case .publish, .broadcast, .batch, .history, .historyRemove, .presence, .presenceStats, .scheduled, .unschedule:
-            nil
+        case .report: ["channel"]
+        default: nil
         }
     }
 
@@ -199,6 +201,10 @@ private struct SessionFields {
         switch method {
         case .channels: return .channels(pattern: pattern)
         case .info: return .info
+        case .report:
+            filter.room = channel
+            try expectFilter("channel")
+            return .report(channel: channel)
         case .connections:
             filter.room = channel
             return .list(order, limit: limit == 0 ? 1000 : Int(limit))

@@ -12,6 +12,7 @@ package struct SessionReport: Equatable, Sendable {
     package private(set) var rooms: [[UInt8]: Int] = [:]
     private var roomBytes = 0
     package var nodes: [NodeRecord] = []
+    package var deliveries = DeliveryCounts()
     /// The members of the cluster that have not answered.
     package var unreached: [String] = []
 
@@ -43,6 +44,7 @@ package struct SessionReport: Equatable, Sendable {
     package mutating func add(_ other: SessionReport, of call: SessionCall) {
         matched += other.matched
         nodes += other.nodes
+        deliveries.add(other.deliveries)
         unreached += other.unreached
         for (room, connections) in other.rooms { count(connections, in: room) }
         guard case .list(let order, let limit) = call.action else { return }
@@ -61,6 +63,9 @@ package struct SessionReport: Equatable, Sendable {
                 fields.number("num_clients", 0, UInt64(room.value), &out)
             }
         case .info: fields.list("nodes", 0, nodes.sorted { $0.name < $1.name }, &out) { $0.write(&$1, &$2) }
+        case .report:
+            deliveries.write(&fields, &out)
+            fields.number("num_clients", 0, UInt64(matched), &out)
         default: fields.number("num_clients", 0, UInt64(matched), &out)
         }
         if !unreached.isEmpty { fields.texts("unreached", unreached.sorted().map { Array($0.utf8) }, &out) }
@@ -80,6 +85,7 @@ package struct SessionReport: Equatable, Sendable {
         }
         writer.writeVarint(UInt64(nodes.count))
         for node in nodes { node.encode(into: &writer) }
+        deliveries.encode(into: &writer)
         return writer.bytes
     }
 
@@ -91,6 +97,7 @@ package struct SessionReport: Equatable, Sendable {
             count(try reader.readNumber(), in: room)
         }
         for _ in 0..<(try reader.readLength()) { nodes.append(try NodeRecord(from: &reader)) }
+        deliveries = try DeliveryCounts(from: &reader)
     }
 }
 

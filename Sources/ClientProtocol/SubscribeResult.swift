@@ -17,6 +17,7 @@ package struct SubscribeResult: Equatable, Sendable {
     package var data: ArraySlice<UInt8> = []
     /// Our extension: the granted acknowledgement settings.
     package var acknowledgement: AcknowledgementGrant?
+    package var map: MapResult?
 
     package init() {}
 }

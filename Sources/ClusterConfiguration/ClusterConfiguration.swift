@@ -12,10 +12,13 @@ package struct ClusterConfiguration: Sendable, Equatable {
     package var namespaces: [Namespace] = [Namespace()]
     package var keyCategories: [KeyCategory] = []
     package var roles: [Role] = []
+    package var webhooks: [Webhook] = []
+    package var mirrors: [Mirror] = []
     /// The three built-in profiles and those of the file, sorted by name.
     package var heartbeats: [HeartbeatProfile] = HeartbeatProfile.builtIn
     package var limits = Limits()
     package var gateway = Gateway()
+    package var lifecycle = Lifecycle()
     package var admin = Admin()
     package var drain = Drain()
     package var auth = Auth()

@@ -8,12 +8,14 @@ extension ClusterConfiguration {
         "keys.sync", "keys.waiter_lease", "limits.ack_window", "limits.connections_per_user", "limits.history_page",
         "limits.http_body", "limits.max_size", "limits.publishes_per_user", "limits.room_name_bytes",
         "limits.rooms_per_connection", "log.sync", "resp.channel_prefix", "resp.max_bulk", "resp.sentinel_master",
+        "lifecycle.room", "lifecycle.stream",
     ]
 
     /// The same for namespaces. What else they have is agreed on.
     private static let comparedNamespaceKeys: Set<String> = [
         "publish_rate", "publish_burst", "subscribe_roles", "publish_roles", "anonymous_subscribe", "anonymous_publish",
-        "max_message_size", "presence", "join_leave", "force_push_join_leave",
+        "max_message_size", "presence", "join_leave", "force_push_join_leave", "presence_data", "lifecycle", "report",
+        "keyed", "key_ttl", "max_keys", "client_key",
     ]
 
     /// The values of these settings by name. They include secrets, so show nothing but digests of them.
@@ -34,6 +36,10 @@ extension ClusterConfiguration {
         }
         values["role"] = roles.flatMap { role in Role.settings.map { $0.line(role.name, role) } }
             .joined(separator: "\n")
+        values["webhook"] = webhooks.flatMap { webhook in
+            Webhook.settings.map { $0.line(webhook.name, webhook) } + ["\(key(of: webhook) ?? [])"]
+        }.joined(separator: "\n")
+        values["mirror"] = mirrors.map { "\($0.keyPrefix)\n\($0.room)" }.joined(separator: "\n")
         return values
     }
 }

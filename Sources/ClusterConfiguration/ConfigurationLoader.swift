@@ -10,7 +10,8 @@ extension ClusterConfiguration {
         "VENCEJO_BACKUP_KEY", "VENCEJO_CONFIG", "VENCEJO_NODE",
         "VENCEJO_OPTIMIZES", "VENCEJO_SANITIZED", "VENCEJO_SUITES", "VENCEJO_WARNINGS_AS_ERRORS",
         "VENCEJO_WITHOUT_REDIS",
-        "VENCEJO_BIN", "VENCEJO_CHANGES", "VENCEJO_CHAOS_SECONDS", "VENCEJO_LUA_PROGRAMS", "VENCEJO_PREVIOUS",
+        "VENCEJO_BIN", "VENCEJO_CENTRIFUGE_JS",
+        "VENCEJO_CHANGES", "VENCEJO_CHAOS_SECONDS", "VENCEJO_LUA_PROGRAMS", "VENCEJO_PREVIOUS",
         "VENCEJO_PYTHON", "VENCEJO_RAFT_SEEDS", "VENCEJO_REWRITE", "VENCEJO_ROOMS", "VENCEJO_SANITIZER_SECONDS",
         "VENCEJO_SEED", "VENCEJO_SIMULATION_SEEDS", "VENCEJO_TEST_KEEP", "VENCEJO_TEST_PORT", "VENCEJO_TEST_SECONDS",
         "VENCEJO_THOROUGH", "VENCEJO_UPDATE_ANSWERS", "VENCEJO_UPDATE_DOCS",
@@ -86,6 +87,10 @@ extension ClusterConfiguration {
                 keyCategories = Self.decodeArray(member, KeyCategory(), KeyCategory.settings, &problems)
             case "role":
                 roles = Self.decodeArray(member, Role(), Role.settings, &problems)
+            case "webhook":
+                webhooks = Self.decodeArray(member, Webhook(), Webhook.settings, &problems)
+            case "mirror":
+                mirrors = Self.decodeArray(member, Mirror(), Mirror.settings, &problems)
             case "namespace":
                 continue
             case "heartbeat":
@@ -94,7 +99,8 @@ extension ClusterConfiguration {
                 if SectionBinding.all.contains(where: { $0.name == member.key }) { continue }
                 let known =
                     SectionBinding.all.map { "[\($0.name)]" }
-                    + ["[[node]]", "[[namespace]]", "[[role]]", "[[key_category]]", "[heartbeat.<name>]"]
+                    + ["[[node]]", "[[namespace]]", "[[role]]", "[[webhook]]", "[[mirror]]", "[[key_category]]"]
+                    + ["[heartbeat.<name>]"]
                 problems.add(member.key, value: member.value, "unknown key; there are \(known.joined(separator: ", "))")
             }
         }

@@ -103,6 +103,8 @@ extension ClusterConfiguration {
         package var userHeader = ""
         /// The key that backends send to the server API. If empty, the server API only answers requests from loopback.
         package var apiKey = Secret("")
+        /// Signs the requests of webhooks that have no secret of their own.
+        package var webhookSecret = Secret("")
         /// How the server API reports errors.
         package var apiErrorMode = ErrorMode.transport
 
@@ -372,6 +374,11 @@ extension ClusterConfiguration.Auth {
             \.apiKey,
             "What backends send to the server API, in X-API-Key or as Authorization: apikey; empty: it answers on "
                 + "loopback only. Better set by VENCEJO_AUTH_API_KEY."
+        ),
+        .secret(
+            "webhook_secret",
+            \.webhookSecret,
+            "Signs the requests of webhooks without a secret of their own. Better set by VENCEJO_AUTH_WEBHOOK_SECRET."
         ),
         .choice(
             "api_error_mode",

@@ -45,6 +45,18 @@ extension ClusterConfiguration {
         package var maxAttempts = 5
         /// Empty: a message comes again until it is acknowledged.
         package var deadLetterRoom = ""
+        /// The most bytes that a member may say of itself.
+        package var presenceData = 0
+        /// Whether the lifecycle room is told who joins and leaves.
+        package var reportsMembers = false
+        package var countsDeliveries = false
+        /// Whether the rooms are tables.
+        package var isKeyed = false
+        /// Zero: keys stay until they are removed.
+        package var keyTTL = Interval.zero
+        package var maxKeys = 1_000_000
+        package var clientKey = ClientKey.any
+        package var coalesces = false
 
         /// The only role of clients without a token.
         package static let anonymousRole = "anonymous"
@@ -73,6 +85,13 @@ extension ClusterConfiguration {
         case guaranteed
         /// Like `guaranteed`, for rooms whose messages are kept for a long time.
         case retained
+    }
+
+    /// Which key a client sets or removes in a keyed room.
+    package enum ClientKey: String, CaseIterable, Sendable {
+        case any
+        case clientID = "client_id"
+        case userID = "user_id"
     }
 
     /// Which messages are served first if there is not enough capacity for all.
@@ -223,6 +242,14 @@ extension ClusterConfiguration.Namespace {
             "Subscribers that ask for it are told who joins and leaves a room. Not in Redis mode."
         ),
         .boolean("force_push_join_leave", \.forcesJoinLeave, "With join_leave: all subscribers are told."),
+        .size(
+            "presence_data",
+            \.presenceData,
+            1...(16 << 10),
+            zero: "none",
+            "With presence: the most that a member may say of itself, such as that it is typing."
+        ),
+        .boolean("lifecycle", \.reportsMembers, "lifecycle.room is told who joins and leaves these rooms."),
         .duration(
             "ack_timeout",
             \.ackTimeout,
@@ -244,6 +271,22 @@ extension ClusterConfiguration.Namespace {
             mayBeEmpty: true,
             "Stored room that gets a message after its last attempt; empty: it comes again until it is acknowledged."
         ),
+        .boolean("report", \.countsDeliveries, "Nodes count for each room what becomes of its messages."),
+        .boolean("keyed", \.isKeyed, "The rooms are tables: each keeps the newest publication of each key."),
+        .duration(
+            "key_ttl",
+            \.keyTTL,
+            .milliseconds(100)...(.seconds(3650 * 86400)),
+            zero: "never",
+            "With keyed: a key is removed when it has not been set for this time."
+        ),
+        .integer("max_keys", \.maxKeys, 1...10_000_000, "With keyed: the most keys of a room."),
+        .choice(
+            "client_key",
+            \.clientKey,
+            "With keyed: a client sets any key, that of its connection, or that of its user."
+        ),
+        .boolean("coalesce", \.coalesces, "With keyed: a subscriber that is behind skips changes that are replaced."),
     ]
 }
 

@@ -45,6 +45,7 @@ struct SectionBinding: Sendable {
         SectionBinding("cluster", \.cluster, ClusterConfiguration.Cluster.settings),
         SectionBinding("limits", \.limits, ClusterConfiguration.Limits.settings),
         SectionBinding("gateway", \.gateway, ClusterConfiguration.Gateway.settings),
+        SectionBinding("lifecycle", \.lifecycle, ClusterConfiguration.Lifecycle.settings),
         SectionBinding("admin", \.admin, ClusterConfiguration.Admin.settings),
         SectionBinding("drain", \.drain, ClusterConfiguration.Drain.settings),
         SectionBinding("auth", \.auth, ClusterConfiguration.Auth.settings),

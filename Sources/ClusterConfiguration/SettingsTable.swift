@@ -7,6 +7,8 @@ extension ClusterConfiguration {
         if namespaces != other.namespaces { keys.append("namespace") }
         if keyCategories != other.keyCategories { keys.append("key_category") }
         if roles != other.roles { keys.append("role") }
+        if webhooks != other.webhooks { keys.append("webhook") }
+        if mirrors != other.mirrors { keys.append("mirror") }
         if heartbeats != other.heartbeats { keys.append("heartbeat") }
         return keys
     }
@@ -16,24 +18,28 @@ extension ClusterConfiguration {
         func lines<Table>(_ tables: [Table], _ settings: [Setting<Table>], path: (Table) -> String) -> [String] {
             tables.flatMap { table in settings.map { $0.line(path(table), table) } }
         }
-        return SectionBinding.all[0].lines(self)
-            + lines(nodes, Node.settings) { "node[\($0.id)]" }
-            + lines(namespaces, Namespace.settings) { "namespace[\(SettingText.quote($0.prefix))]" }
-            + lines(roles, Role.settings) { "role[\(SettingText.quote($0.name))]" }
-            + lines(keyCategories, KeyCategory.settings) { "key_category[\(SettingText.quote($0.prefix))]" }
-            + lines(heartbeats, HeartbeatProfile.settings) { "heartbeat.\($0.name)" }
-            + SectionBinding.all.dropFirst().flatMap { $0.lines(self) }
+        var all = SectionBinding.all[0].lines(self)
+        all += lines(nodes, Node.settings) { "node[\($0.id)]" }
+        all += lines(namespaces, Namespace.settings) { "namespace[\(SettingText.quote($0.prefix))]" }
+        all += lines(roles, Role.settings) { "role[\(SettingText.quote($0.name))]" }
+        all += lines(webhooks, Webhook.settings) { "webhook[\(SettingText.quote($0.name))]" }
+        all += lines(mirrors, Mirror.settings) { "mirror[\(SettingText.quote($0.room))]" }
+        all += lines(keyCategories, KeyCategory.settings) { "key_category[\(SettingText.quote($0.prefix))]" }
+        all += lines(heartbeats, HeartbeatProfile.settings) { "heartbeat.\($0.name)" }
+        return all + SectionBinding.all.dropFirst().flatMap { $0.lines(self) }
     }
 
     /// All settings in the order of the documentation. The same data are used for reading the file.
     package static var settings: [SettingDescription] {
-        SectionBinding.all[0].descriptions
-            + Node.settings.flatMap { $0.descriptions(prefix: "node[].", section: Node()) }
-            + Namespace.settings.flatMap { $0.descriptions(prefix: "namespace[].", section: Namespace()) }
-            + Role.settings.flatMap { $0.descriptions(prefix: "role[].", section: Role()) }
-            + KeyCategory.settings.flatMap { $0.descriptions(prefix: "key_category[].", section: KeyCategory()) }
-            + HeartbeatProfile.settings.flatMap { $0.descriptions(prefix: "heartbeat.<name>.", section: .standard) }
-            + SectionBinding.all.dropFirst().flatMap(\.descriptions)
+        var all = SectionBinding.all[0].descriptions
+        all += Node.settings.flatMap { $0.descriptions(prefix: "node[].", section: Node()) }
+        all += Namespace.settings.flatMap { $0.descriptions(prefix: "namespace[].", section: Namespace()) }
+        all += Role.settings.flatMap { $0.descriptions(prefix: "role[].", section: Role()) }
+        all += Webhook.settings.flatMap { $0.descriptions(prefix: "webhook[].", section: Webhook()) }
+        all += Mirror.settings.flatMap { $0.descriptions(prefix: "mirror[].", section: Mirror()) }
+        all += KeyCategory.settings.flatMap { $0.descriptions(prefix: "key_category[].", section: KeyCategory()) }
+        all += HeartbeatProfile.settings.flatMap { $0.descriptions(prefix: "heartbeat.<name>.", section: .standard) }
+        return all + SectionBinding.all.dropFirst().flatMap(\.descriptions)
     }
 
     /// The settings table as Markdown, for `docs/` and the command line.

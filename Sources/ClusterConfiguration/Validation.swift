@@ -8,11 +8,15 @@ extension ClusterConfiguration {
         refuseWhatIsNotBuilt(&problems)
         validateCluster(&problems)
         validateNodes(&problems)
-        if reader == .node { validateExposure(&problems) }
+        if reader == .node {
+            validateExposure(&problems)
+            validateWebhookSecrets(&problems)
+        }
         validateHeartbeats(&problems)
         validateNamespaces(&problems)
         validateKeyCategories(&problems)
         validateRoles(&problems)
+        validateEvents(&problems)
         validateLimits(&problems)
         validateTimers(&problems)
         validateMesh(&problems)
@@ -199,6 +203,7 @@ extension ClusterConfiguration {
                     "must not be of class best_effort"
                 )
             }
+            validateExtras(of: namespace, as: name, &problems)
             if namespace.forcesJoinLeave, !namespace.joinLeave {
                 problems.add("\(name).force_push_join_leave", "needs join_leave = true")
             }

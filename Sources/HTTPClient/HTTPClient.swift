@@ -33,6 +33,7 @@ package final class HTTPClient: @unchecked Sendable {
     package let shard: Shard
     private let url: HTTPURL
     let repeats: Bool
+    private let followsRedirects: Bool
     /// Nil for `http://`.
     private let tls: TLSContext?
     private var waiting: Deque<HTTPRequestUnderWay> = []
@@ -46,7 +47,13 @@ package final class HTTPClient: @unchecked Sendable {
     ///
     /// - Parameter repeats: a request is sent again if a kept connection closes without an answer. The server has
     ///   usually closed it for being idle, but it may also have died after doing the work.
-    package init(_ url: HTTPURL, on shard: Shard, repeats: Bool = true) throws(OpenSSLError) {
+    package init(
+        _ url: HTTPURL,
+        on shard: Shard,
+        repeats: Bool = true,
+        followsRedirects: Bool = true
+    ) throws(OpenSSLError) {
+        self.followsRedirects = followsRedirects
         self.repeats = repeats
         self.url = url
         self.shard = shard
@@ -64,7 +71,8 @@ package final class HTTPClient: @unchecked Sendable {
         _ done: @escaping Done
     ) {
         let message = HTTPMessage(method: method, target: url.target, fields: headers, body: body)
-        send(message, until: MonotonicClock.now() + timeout, redirects: HTTPClient.redirectsMax, done)
+        let redirects = followsRedirects ? HTTPClient.redirectsMax : 0
+        send(message, until: MonotonicClock.now() + timeout, redirects: redirects, done)
     }
 
     private func send(_ message: HTTPMessage, until deadline: Instant, redirects: Int, _ done: @escaping Done) {

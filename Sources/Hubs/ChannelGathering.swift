@@ -11,7 +11,8 @@ struct ChannelGathering {
     private var names: [RoomName] = []
     private var globs: [Glob] = []
     private var counts: [UInt64] = []
-    private var page = SchedulePage(total: 0, messages: [])
+    /// The reply to a query about a single room.
+    private var page: ChannelReply?
     private var left: Int
 
     init(_ token: RequestToken, _ query: ChannelQuery, _ map: PartitionMap) {
@@ -23,6 +24,7 @@ struct ChannelGathering {
         // Every owner knows all patterns, so one is enough.
         case .patterns: parts = [(PartitionID(0), query)]
         case .scheduled(let room, _, _): parts = [(map.partition(of: room), query)]
+        case .table(let table): parts = [(map.partition(of: table.room), query)]
         case .counts(let rooms):
             counts = Array(repeating: 0, count: rooms.count)
             var rows: [PartitionID: [RoomName]] = [:]
@@ -39,7 +41,7 @@ struct ChannelGathering {
         case .names: .names(names)
         case .counts: .counts(counts)
         case .patterns: .patterns(globs)
-        case .scheduled: .scheduled(page)
+        case .scheduled, .table: page
         }
     }
 
@@ -52,7 +54,7 @@ struct ChannelGathering {
             let rows = rooms.indices.filter { map.partition(of: rooms[$0]) == partition }
             for (row, count) in zip(rows, counts) { self.counts[row] = count }
         case (.counts, _): break
-        case (.scheduled(let page), _): self.page = page
+        case (.scheduled, _), (.table, _): page = reply
         }
     }
 }

@@ -13,7 +13,7 @@ package struct SessionID: Hashable, Sendable {
     }
 
     /// Stands in requests that the node makes itself.
-    static let node = SessionID(slot: .max, generation: 0)
+    package static let node = SessionID(slot: .max, generation: 0)
 }
 
 /// Identifies a client's request in its answer. `command` is chosen by the caller, for example the protocol's command
@@ -26,6 +26,9 @@ package struct RequestToken: Hashable, Sendable {
         self.session = session
         self.command = command
     }
+
+    /// For a request whose answer nobody waits for.
+    package static let nobody = RequestToken(session: SessionID(slot: .max, generation: .max), command: 0)
 }
 
 /// Why a client's request failed. If `isDefinite` is false, the request may have taken effect. It can be retried safely
@@ -56,8 +59,10 @@ package enum RequestError: Error, Equatable, Sendable {
     case refused(PublishOutcome)
     /// The request asks for the history of a room that keeps none.
     case notStored
-    /// Orders need a cluster at feature level 3 that keeps its rooms itself. Nothing was done.
+    /// Orders and tables need a cluster at feature level 3 that keeps its rooms itself. Nothing was done.
     case noOrders
+    /// The room is a table, and the message has no key.
+    case keyed
     /// A unit of commands on keys is longer than `KeyUnit.byteLimit`. Nothing was done.
     case tooLong
 

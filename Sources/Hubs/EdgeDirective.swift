@@ -32,6 +32,8 @@ package enum EdgeDirective: Sendable {
     case resubscribe(SessionID, RoomName)
     /// Members have joined or left a room that these sessions watch.
     case presenceChanged(RoomName, [PresenceEvent], for: [SessionID])
+    /// News of a room whose members are followed under this number. The first one has a join for each member.
+    case roster(UInt64, [PresenceEvent])
     case presenceAnswered(RequestToken, Result<PresencePage, PresenceError>)
 
     // For the shim.

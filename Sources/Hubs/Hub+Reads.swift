@@ -55,7 +55,13 @@ extension Hub {
 
     // MARK: Acknowledgements
 
-    package func acknowledge(_ session: SessionID, room name: RoomName, position: Position) throws(RequestError) {
+    /// Returns how many messages were acknowledged for the first time.
+    @discardableResult
+    package func acknowledge(
+        _ session: SessionID,
+        room name: RoomName,
+        position: Position
+    ) throws(RequestError) -> UInt64 {
         guard table.isOpen(session), let room = table.room(named: name), let row = table.row(session.slot, room) else {
             throw .notSubscribed
         }
@@ -64,11 +70,12 @@ extension Hub {
         guard position.epoch == table[room].epoch, position.offset < subscription.next else {
             throw .badPosition
         }
-        guard position.offset > subscription.acknowledged else { return }
+        guard position.offset > subscription.acknowledged else { return 0 }
         table[session.slot, row].acknowledged = position.offset
         table[session.slot, row].settled = max(subscription.settled, position.offset)
         remember(table[session.slot, row])
         advance(session.slot, row)
+        return position.offset - min(position.offset, subscription.settled)
     }
 
     /// Stores the position of a named consumer.

@@ -1,3 +1,4 @@
+import Keys
 import PeerProtocol
 import Primitives
 import Rooms
@@ -21,7 +22,7 @@ package final class Hub {
     /// Gaps that subscribers were told about.
     package private(set) var gapsAnnounced: UInt64 = 0
 
-    /// Whoever answers the requests knows `RoomOrder`s.
+    /// Whoever answers the requests knows `RoomOrder`s and tables.
     package var mayOrder = false
 
     private(set) var now: Instant
@@ -46,6 +47,10 @@ package final class Hub {
     var channelQueries: [UInt64: ChannelGathering] = [:]
     /// Only rooms with presence have an entry.
     var present: [HubRoomID: PresentSessions] = [:]
+    /// The rooms whose lists of members are followed, by serial number.
+    var followed: [UInt64: RoomName] = [:]
+    /// The answers to reads of keys that the node has made itself, with the numbers of their requests.
+    package var ownReads: [(number: UInt64, result: Result<KeyOutcome, RequestError>)] = []
 
     /// Nil unless the rooms are still in Redis, or may be.
     var detour: Detour?
@@ -112,6 +117,7 @@ package final class Hub {
             detourWork.outcomes.append((token.command, result))
         case .published(let token, let result): directives.append(.published(token, result))
         case .received(let token, let result): directives.append(.received(token, result))
+        case .keys(let token, let result) where token.session == .node: ownReads.append((token.command, result))
         case .keys(let token, let result): directives.append(.keys(token, result))
         case .served(let ticket, let reply): directives.append(.served(ticket: ticket, reply: reply))
         case .keysChanged(let changes, let author): directives.append(.keysChanged(changes, by: author))
@@ -124,6 +130,8 @@ package final class Hub {
         case .counted(let token): counted(token)
         case .channelReply(let token, let partition, let result): gather(token, partition, result)
         case .presenceChanged(let room, let serial, let events): presenceChanged(room, serial: serial, events)
+        case .presenceListed(let serial, let members):
+            if followed[serial] != nil { directives.append(.roster(serial, members.map { .joined($0) })) }
         case .presenceAnswered(let token, let result): directives.append(.presenceAnswered(token, result))
         }
     }
@@ -203,6 +211,7 @@ package final class Hub {
             ask(.announceCounted(hub: settings.shard, token, partition, room, body: body), partition)
             return
         }
+        guard !settings.keyedRooms.contains(room) else { return directives.append(.received(token, .failure(.keyed))) }
         let command = PublishCommand(room: room, body: stamped(body, policy(for: room)))
         send(command.encoded(), to: room, token, isCounted: true)
     }
@@ -217,7 +226,7 @@ package final class Hub {
         switch order {
         // The room may have been a stored one when the message was scheduled.
         case .cancel: break
-        case .clear(let room): guard stores(room) else { return refuse(.notStored) }
+        case .clear(let room), .clearTable(let room): guard stores(room) else { return refuse(.notStored) }
         case .schedule(let room, var message, let delay):
             guard stores(room) else { return refuse(.notStored) }
             message.body = Array(stamped(message.body[...], policy(for: room)))
@@ -232,7 +241,31 @@ package final class Hub {
         channels(token, query: .scheduled(room.compacted(), after: place, limit: min(limit, SchedulePage.limitMax)))
     }
 
-    private var takesOrders: Bool { mayOrder && detour == nil }
+    // MARK: Tables
+
+    /// Sets or removes a key of a room's table. Answered by `.published`.
+    package func change(_ token: RequestToken, _ command: PublishCommand) {
+        if let error = tableRefusal(command.room) { return directives.append(.published(token, .failure(error))) }
+        send(command.encoded(), to: command.room, token)
+    }
+
+    /// Answered by `.channels`.
+    package func table(_ token: RequestToken, query: TableQuery) {
+        if let error = tableRefusal(query.room) { return directives.append(.channels(token, .failure(error))) }
+        channels(token, query: .table(query))
+    }
+
+    private func tableRefusal(_ room: RoomName) -> RequestError? {
+        takesOrders ? stores(room) ? nil : .notStored : .noOrders
+    }
+
+    /// Adds an event to the lifecycle room.
+    package func report(_ visit: VisitChange, in room: RoomName) {
+        let partition = settings.map.partition(of: room)
+        ask(.lifecycle(partition, visit), partition)
+    }
+
+    package var takesOrders: Bool { mayOrder && detour == nil }
 
     /// Sends a command to the log of the room's partition.
     private func send(_ command: [UInt8], to room: RoomName, _ token: RequestToken, isCounted: Bool = false) {

@@ -22,6 +22,8 @@ package enum HubMessage: Sendable {
     case channelReply(token: UInt64, PartitionID, Result<ChannelReply, RequestError>)
     /// Members have joined or left a room that the hub watches under this serial number.
     case presenceChanged(RoomName, serial: UInt64, [PresenceEvent])
+    /// All members of a room that the hub follows under this serial number. Changes follow.
+    case presenceListed(serial: UInt64, [PresenceMember])
     case presenceAnswered(RequestToken, Result<PresencePage, PresenceError>)
     /// The result of a unit, for the shim.
     case keys(RequestToken, Result<KeyOutcome, RequestError>)

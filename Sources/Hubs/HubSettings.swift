@@ -7,6 +7,7 @@ package struct HubSettings: Sendable {
     package var shard: Int
     package var map: PartitionMap
     package var namespaces: NamespaceTable
+    package var keyedRooms = KeyedRooms()
     /// The names by which Redis clients know the rooms.
     package var channelNames = ChannelNames()
     package var maxSessions = 100_000

@@ -9,7 +9,9 @@ package enum PresenceRequest: Sendable {
     /// The hub wants `.presenceChanged` with this serial number, for members that join from `since` on and for all that
     /// leave.
     case watch(RoomName, hub: Int, serial: UInt64, since: Timestamp)
-    case unwatch(RoomName, hub: Int)
+    /// The hub wants `.presenceListed`, and then `.presenceChanged`, with this serial number.
+    case follow(RoomName, hub: Int, serial: UInt64)
+    case unwatch(RoomName, hub: Int, serial: UInt64)
     /// Answered by `.presenceAnswered`.
     case ask(PresenceQuery, hub: Int, RequestToken)
 }

@@ -24,6 +24,13 @@ struct PresentSessions {
         return former == nil
     }
 
+    /// Returns the member with its new data.
+    mutating func describe(_ slot: UInt32, by data: ArraySlice<UInt8>) -> PresenceMember? {
+        guard let member = rows[slot]?.member.with(data: data) else { return nil }
+        rows[slot]?.member = member
+        return member
+    }
+
     mutating func remove(_ slot: UInt32) -> PresenceMember? {
         guard let row = rows.removeValue(forKey: slot) else { return nil }
         if let place = row.place {

@@ -29,6 +29,7 @@ package enum RoomRequest: Sendable {
     /// Stores the position of a named consumer: a little later, together with others, unless it is urgent.
     case acknowledge(PartitionID, CursorUpdate, isUrgent: Bool = false)
     case presence(PartitionID, PresenceRequest)
+    case lifecycle(PartitionID, VisitChange)
 
     /// A read from a room's owner.
     package struct Fetch: Sendable {

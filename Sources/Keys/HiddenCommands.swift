@@ -5,7 +5,7 @@ import RESP
 /// commands may not.
 enum HiddenCommands {
     /// The feature levels of those that version 0.1.0 does not know.
-    static let levels: [String: UInt16] = [".as": 2, ".part": 2, ".run": 2, ".sizes": 3, ".tell": 3]
+    static let levels: [String: UInt16] = [".as": 2, ".describe": 3, ".part": 2, ".run": 2, ".sizes": 3, ".tell": 3]
 
     static let handlers: [String: Handler] = [
         ".as": { (keys, call, reply) throws(CommandError) in try keys.runLimited(call, &reply) },
@@ -16,6 +16,7 @@ enum HiddenCommands {
         },
         ".configuration": { (keys, _, reply) in keys.writeConfiguration(&reply) },
         ".configure": { (keys, call, reply) throws(CommandError) in try keys.configure(call, &reply) },
+        ".describe": { (keys, call, reply) in keys.describe(call, &reply) },
         ".export": { (keys, call, reply) throws(CommandError) in try keys.exportRows(call, &reply) },
         ".part": { (keys, call, reply) throws(CommandError) in try keys.addPart(call, &reply) },
         ".run": { (keys, call, reply) throws(CommandError) in try keys.runParts(call, &reply) },

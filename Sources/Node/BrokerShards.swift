@@ -18,7 +18,7 @@ struct BrokerShards: Sendable {
                 shard: shard.index,
                 shards: loops.count
             )
-            settings.releasesScheduled = !node.setup.showsBackup
+            settings.publishesByItself = !node.setup.showsBackup
             settings.doubt = node.storage.directory.record.doubt
             // A group that is missing in an old copy may have been there later.
             settings.hasLostRecords = node.storage.hasLostRecords || settings.doubt == .all

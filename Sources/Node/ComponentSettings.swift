@@ -71,6 +71,10 @@ extension HubSettings {
         maxSubscriptions = max(1, configuration.limits.subscriptions / shards)
         maxPatterns = configuration.resp.maxPatterns
         channelNames = ChannelNames(configuration)
+        keyedRooms = KeyedRooms(
+            names: Set(configuration.roomsOfNodes.map { RoomName($0) }),
+            namespaces: configuration.namespaces.map { ($0.prefixBytes, $0.isKeyed) }
+        )
         historyLimit = configuration.limits.historyPage
     }
 }
@@ -133,6 +137,10 @@ extension BrokerSettings {
         tailBytesPerPartition = configuration.log.tailRingBytes
         keyPartitions = configuration.keys.partitions
         waiterLease = configuration.keys.waiterLease
+        lifecycleRoom = configuration.lifecycleRoom
+        mirrors = configuration.mirrors.map {
+            MirrorSettings(prefix: Array($0.keyPrefix.utf8), room: RoomName($0.room))
+        }
         keyAck = configuration.keys.ack == .owner ? .owner : .quorum
         let shared = SharedSettings(configuration)
         keyMemory = shared.keyMemory
@@ -173,6 +181,9 @@ extension GatewayConfiguration {
             pingTimeout = profile.pingTimeout
         }
         broadcastRoom = configuration.gateway.broadcastRoom
+        lifecycleRoom = configuration.lifecycleRoom
+        ownRooms = Set([lifecycleRoom].compactMap { $0 } + configuration.mirrors.map { RoomName($0.room) })
+        letterRooms = Set(configuration.webhooks.map { RoomForwarder.letterRoom(of: $0.name) })
         namespaces = configuration.namespaces.map { GatewayNamespace($0, of: configuration) }
         audit = setup.roomAudit
         allowsAnonymous = configuration.namespaces.contains { $0.anonymousSubscribe || $0.anonymousPublish }
@@ -212,8 +223,19 @@ extension GatewayNamespace {
         presence = PresenceRules(
             answers: namespace.presence,
             announces: namespace.joinLeave,
-            announcesToAll: namespace.forcesJoinLeave
+            announcesToAll: namespace.forcesJoinLeave,
+            dataBytes: namespace.presenceData
         )
+        if namespace.isKeyed {
+            table = TableRules(
+                timeToLive: namespace.keyTTL.milliseconds,
+                keysMax: namespace.maxKeys,
+                clientKey: namespace.clientKey == .clientID ? .client : namespace.clientKey == .userID ? .user : .any,
+                coalesces: namespace.coalesces
+            )
+        }
+        reportsMembers = namespace.reportsMembers
+        countsDeliveries = namespace.countsDeliveries
         if namespace.ackTimeout > .zero {
             redelivery = RedeliveryRules(
                 timeout: namespace.ackTimeout,
@@ -224,6 +246,10 @@ extension GatewayNamespace {
         isAudited = namespace.deliveryClass == .retained
         heartbeat = Heartbeat(pingInterval: profile.pingInterval, pingTimeout: profile.pingTimeout)
     }
+}
+
+extension ClusterConfiguration {
+    fileprivate var lifecycleRoom: RoomName? { lifecycle.room.isEmpty ? nil : RoomName(lifecycle.room) }
 }
 
 extension SecureRandom {

@@ -149,6 +149,10 @@ package enum NodeMetrics {
             .counter("broadcasts_total", "Room messages fanned out to this node's sessions.", sum: \.broadcasts),
             .counter("redeliveries_total", "Messages that consumers were given again.", sum: \.redeliveries),
             .counter("dead_letters_total", "Messages that went to a dead-letter room.", sum: \.deadLetters),
+            .counter("webhook_events_total", "Messages that webhooks and the lifecycle stream took.", sum: \.forwarded),
+            .counter("webhook_failures_total", "Attempts to send them that failed.", sum: \.forwardFailures),
+            .counter("webhook_dead_letters_total", "Messages that webhooks gave up.", sum: \.forwardsGivenUp),
+            .counter("webhook_missed_total", "Messages that were gone before they were sent.", sum: \.forwardsMissed),
             .counter("send_errors_total", "Writes to client connections that failed.", sum: \.sendErrors),
             .counter("client_bytes_in_total", "Bytes read from clients.", sum: \.bytesIn),
             .counter("client_bytes_out_total", "Bytes written to clients.", sum: \.bytesOut),
@@ -225,6 +229,11 @@ package enum NodeMetrics {
                 "Scheduled messages published here at their time.",
                 sum: \.counters.scheduledPublishes
             ),
+            .counter(
+                "lifecycle_dropped_total",
+                "Connections and joins that the lifecycle room was not told of.",
+                sum: \.counters.visitsDropped
+            ),
             .counter("fanout_total", "Room messages sent to interested nodes as owner.", sum: \.counters.fannedOut),
             .counter("ownerships_won_total", "Partitions taken over.", sum: \.counters.ownershipsWon),
             .counter(
@@ -257,6 +266,9 @@ package enum NodeMetrics {
             },
             .gauge("scheduled_messages", "Messages that wait for their time in the partitions that are owned here.") {
                 $0.scheduledMessages
+            },
+            Metric("table_bytes_max", .gauge, "Size of the keyed rooms in the fullest partition here.") {
+                Double($0.map(\.largestTables).max() ?? 0)
             },
             // There are no skews until the cluster has agreed on a time.
             Metric("clock_skew_seconds", .gauge, "How far the node's clock is ahead of the cluster's time.") {

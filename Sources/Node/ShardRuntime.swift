@@ -46,6 +46,7 @@ final class ShardRuntime: @unchecked Sendable {
     private let node: NodeRuntime
     private var nextOwnership = Instant.zero
     private var control = ControlRequests()
+    private var forwarders: ShardForwarders?
 
     /// Appends in progress. They are kept so that they can be retried after the disk was full.
     private var appends = AppendQueue<Append>()
@@ -100,6 +101,7 @@ final class ShardRuntime: @unchecked Sendable {
         broker.hub.follow(node.takeover.firstRoute)
         gateway.start()
         resp.start()
+        forwarders = ShardForwarders(node.configuration, broker, gateway, node.logger)
         node.inboxes.open(shard.index) { [self] messages in
             for message in messages { receive(message) }
             shard.setNeeds(.step)
@@ -116,6 +118,7 @@ final class ShardRuntime: @unchecked Sendable {
             }
             gateway.namesSenders = broker.featureLevel >= 2
             gateway.describesSenders = broker.featureLevel >= 3
+            forwarders?.tick()
             retryDisk(now)
             checkDisk(now)
             descriptors.check(gateway, resp)
@@ -194,6 +197,7 @@ final class ShardRuntime: @unchecked Sendable {
             if !box.edge.isEmpty {
                 gateway.handle(box.edge)
                 resp.handle(box.edge)
+                forwarders?.handle(box.edge)
             }
             for event in box.events { node.journal.note(event) }
             for decision in box.decisions { node.carryOut(decision, controlVersion: broker.control.version) }

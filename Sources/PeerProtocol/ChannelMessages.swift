@@ -71,6 +71,9 @@ extension ByteWriter {
             writeBytes(room.bytes)
             write(place)
             writeVarint(UInt64(limit))
+        case .table(let query):
+            write(UInt8(5))
+            query.encode(into: &self)
         }
     }
 
@@ -95,6 +98,9 @@ extension ByteWriter {
             for message in page.messages { message.encode(into: &self) }
             write(UInt8(page.next == nil ? 0 : 1))
             if let next = page.next { write(next) }
+        case .table(let page):
+            write(UInt8(4))
+            page.encode(into: &self)
         }
     }
 
@@ -132,6 +138,7 @@ extension PeerDecoder {
         case 4:
             let (room, place) = (try roomName(), try schedulePlace())
             return .scheduled(room, after: place, limit: try reader.readCount(limit: SchedulePage.limitMax, "limit"))
+        case 5: return .table(try TableQuery(from: &reader))
         case let other: throw .unknown(field: "channel query", value: UInt64(other))
         }
     }
@@ -154,6 +161,7 @@ extension PeerDecoder {
             }
             if try flag("next page") { page.next = try schedulePlace() }
             return .scheduled(page)
+        case 4: return .table(try TablePage(from: &reader))
         case let other: throw .unknown(field: "channel reply", value: UInt64(other))
         }
     }

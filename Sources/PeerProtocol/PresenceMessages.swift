@@ -195,7 +195,7 @@ extension PeerDecoder {
 
     private mutating func members() throws(DecodeError) -> [PresenceMember] {
         var members: [PresenceMember] = []
-        for _ in 0..<(try elements(atLeast: 15, "members")) { members.append(try member()) }
+        for _ in 0..<(try elements(atLeast: 17, "members")) { members.append(try member()) }
         return members
     }
 }

@@ -492,6 +492,7 @@ extension RESPConnection {
         case .tooManySubscriptions: "ERR too many subscriptions"
         case .busy: "LOADING too much is in flight, nothing was done"
         case .noQuorum: "LOADING the channel has no owner that a quorum follows, nothing was done"
+        case .keyed: "ERR the channel is a keyed room, which takes no PUBLISH"
         case .noRoom: RESPConnection.noRoom
         case .messageTooLarge(let limit): ChannelLimits.refusal(limit: limit)
         case .refused(.limitReached):
@@ -590,7 +591,7 @@ extension RESPConnection {
             reply.array(names.count)
             for name in names { reply.bulk(settings.channelNames.channel(of: name)) }
         case .patterns(let globs): reply.integer(globs.count)
-        case .counts, .scheduled: break
+        case .counts, .scheduled, .table: break
         }
     }
 

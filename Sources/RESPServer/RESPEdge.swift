@@ -351,7 +351,7 @@ package final class RESPEdge: @unchecked Sendable {
         case .patternMessage(let room, let publication): deliverPattern(room, publication)
         case .resubscribe(let session, let room): connection(of: session)?.resubscribe(room)
         // A subscription without a position has no gaps. The other cases are for the WebSocket edge.
-        case .gap, .published, .history, .presenceChanged, .presenceAnswered: break
+        case .gap, .published, .history, .presenceChanged, .presenceAnswered, .roster: break
         }
     }
 

@@ -303,8 +303,8 @@ package final class Backplane {
         case .acknowledge(_, let update, let isUrgent): acknowledge(update, isUrgent: isUrgent)
         // There are no subscriber counts in Redis mode, and no shim: Redis clients use Redis itself.
         case .subscriberCount, .patterns, .announceCounted, .channelQuery: break
-        // No namespace has presence in Redis mode.
-        case .presence: break
+        // Redis mode has neither presence nor a lifecycle room.
+        case .presence, .lifecycle: break
         }
     }
 

@@ -10,6 +10,8 @@ package enum ChannelQuery: Equatable, Sendable {
     case patterns
     /// A page of the room's scheduled messages. Since feature level 3.
     case scheduled(RoomName, after: SchedulePlace, limit: Int)
+    /// Answered when a majority has confirmed the owner, so that no page is older than the one before it.
+    case table(TableQuery)
 }
 
 package enum ChannelReply: Equatable, Sendable {
@@ -17,4 +19,5 @@ package enum ChannelReply: Equatable, Sendable {
     case counts([UInt64])
     case patterns([Glob])
     case scheduled(SchedulePage)
+    case table(TablePage)
 }

@@ -21,6 +21,8 @@ package struct PublishCommand: Equatable, Sendable {
     package var idempotencyKey: ArraySlice<UInt8>
     /// An encoded `MessageBody`.
     package var body: ArraySlice<UInt8>
+    /// Nil unless the message changes its room's table.
+    package var terms: TableTerms?
 
     package init(
         room: RoomName,
@@ -38,6 +40,7 @@ package struct PublishCommand: Equatable, Sendable {
         var flags: UInt8 = 0
         if producer != nil { flags |= 1 }
         if !idempotencyKey.isEmpty { flags |= 2 }
+        if terms != nil { flags |= 4 }
         writer.write(flags)
         writer.writeBytes(room.bytes)
         if let producer {
@@ -46,6 +49,7 @@ package struct PublishCommand: Equatable, Sendable {
             writer.writeVarint(producer.sequence)
         }
         if !idempotencyKey.isEmpty { writer.writeBytes(idempotencyKey) }
+        terms?.encode(into: &writer)
         writer.writeRaw(body)
     }
 
@@ -62,7 +66,7 @@ package struct PublishCommand: Equatable, Sendable {
     ) throws(DecodeError) {
         var reader = ByteReader(raw)
         let flags = try reader.readByte()
-        guard flags & ~3 == 0 else { throw .unknown(field: "publish flags", value: UInt64(flags)) }
+        guard flags & ~7 == 0 else { throw .unknown(field: "publish flags", value: UInt64(flags)) }
         func slice(_ limit: Int, _ field: StaticStringName) throws(DecodeError) -> ArraySlice<UInt8> {
             let count = try reader.readCount(limit: limit, field)
             let start = data.startIndex + reader.position
@@ -77,7 +81,15 @@ package struct PublishCommand: Equatable, Sendable {
             producer = nil
         }
         idempotencyKey = flags & 2 != 0 ? try slice(255, "idempotency key") : []
+        terms = flags & 4 != 0 ? try TableTerms(from: &reader) : nil
         body = data[(data.startIndex + reader.position)...]
+    }
+
+    /// Decodes a length-prefixed command. `reader` reads `data`, of which the command's fields are slices.
+    init(from reader: inout ByteReader, of data: [UInt8]) throws(DecodeError) {
+        let count = try reader.readCount(limit: reader.remaining, "publish command")
+        let start = reader.position
+        try self.init(decoding: try reader.readRaw(count: count), of: data[start..<(start + count)])
     }
 }
 
@@ -115,6 +127,7 @@ package struct CommandBatchWriter {
         case move = 8
         // Since feature level 3.
         case release = 9
+        case change = 10
     }
 
     package init(timestamp: Timestamp) {
@@ -210,6 +223,13 @@ package struct CommandBatchWriter {
         count += 1
         writer.write(Tag.release.rawValue)
         release.encode(into: &writer)
+    }
+
+    /// Changes a table, if the command's terms hold when it is applied.
+    package mutating func change(_ command: PublishCommand) {
+        count += 1
+        writer.write(Tag.change.rawValue)
+        writer.writeBytes(command.encoded())
     }
 
     /// Applies retention by time and removes expired state, as of this entry's timestamp.

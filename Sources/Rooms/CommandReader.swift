@@ -62,6 +62,9 @@ struct CommandReader {
             case .release:
                 defer { publishes += 1 }
                 return .publish(ordinal: publishes, try Release(from: &reader, of: data).command)
+            case .change:
+                defer { publishes += 1 }
+                return .publish(ordinal: publishes, try PublishCommand(from: &reader, of: data))
             case .cursors:
                 for _ in 0..<(try reader.readCount(limit: 1 << 20, "cursor updates")) {
                     _ = try reader.readBytes(limit: 1024, "room")

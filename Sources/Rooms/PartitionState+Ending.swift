@@ -33,7 +33,7 @@ extension PartitionState {
         return expiries.slots(upTo: time, limit: limit).compactMap { slot in
             let room = rooms[slot]
             let isOver = room.lastTime < room.horizon(at: time) && room.producers.isOver(at: time, limits)
-            return isOver ? room.name : nil
+            return isOver && !room.hasTable ? room.name : nil
         }
     }
 

@@ -37,6 +37,7 @@ extension PartitionState {
             message.due = max(message.due, now + min(delay, .max - now))
             return schedule.add(message, to: room) ? .scheduled(message.due) : .scheduleFull
         case .cancel(let room, let id): return .removed(schedule.remove(id, from: room) == nil ? 0 : 1)
+        case .clearTable(let room): return .removed(UInt64(clearTable(of: room)))
         case .clear(let room):
             guard let slot = roomIndex[room] else { return .removed(0) }
             let next = rooms[slot].next
@@ -117,8 +118,6 @@ extension Release {
     init(from reader: inout ByteReader, of data: [UInt8]) throws(DecodeError) {
         id = try reader.readBytes(limit: ScheduledMessage.idLimit, "schedule id")
         serial = try reader.readVarint()
-        let count = try reader.readCount(limit: reader.remaining, "publish command")
-        let start = reader.position
-        command = try PublishCommand(decoding: try reader.readRaw(count: count), of: data[start..<(start + count)])
+        command = try PublishCommand(from: &reader, of: data)
     }
 }

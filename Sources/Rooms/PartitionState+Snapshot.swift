@@ -10,9 +10,9 @@ extension PartitionState {
     /// - 3 adds eras and free room slots, and stores for each mark whether its messages were moved.
     /// - 4 stores for each cursor whether it has no user yet.
     ///
-    /// The schedule follows at the end once it has been used, which takes feature level 3.
+    /// The schedule and the tables follow at the end once they are used, which takes feature level 3.
     package func encodeSnapshot() -> [UInt8] {
-        var writer = ByteWriter(capacity: 64 + rooms.count * 96)
+        var writer = ByteWriter(capacity: 64 + rooms.count * 96 + tableBytes + tableBytes / 4)
         writer.write(format)
         writer.writeVarint(UInt64(partition.rawValue))
         writer.writeVarint(applied)
@@ -65,7 +65,8 @@ extension PartitionState {
             writer.writeVarint(row.index)
             writer.writeVarint(UInt64(row.ordinal))
         }
-        if !schedule.isUnused { schedule.encode(into: &writer) }
+        if !schedule.isUnused || !tables.isEmpty { schedule.encode(into: &writer) }
+        if !tables.isEmpty { encodeTables(into: &writer) }
         return writer.bytes
     }
 
@@ -177,6 +178,7 @@ extension PartitionState {
             )
         }
         if !reader.isAtEnd { schedule = try Schedule(from: &reader) }
+        if !reader.isAtEnd { try restoreTables(from: &reader) }
         try reader.expectEnd()
     }
 }

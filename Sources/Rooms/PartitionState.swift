@@ -2,9 +2,9 @@ import DequeModule
 import Primitives
 
 /// The replicated state machine of one partition of rooms. It contains their offsets and retention limits, their
-/// producers and cursors, scheduled messages, and the streams of relays. Offsets, duplicates, retention and expiry are
-/// decided when an entry is applied, from the log alone. Replicas that have applied the same entries are therefore
-/// equal to the byte (see `encodeSnapshot` and `digest`).
+/// producers, cursors and tables, scheduled messages, and the streams of relays. Offsets, duplicates, retention and
+/// expiry are decided when an entry is applied, from the log alone. Replicas that have applied the same entries are
+/// therefore equal to the byte (see `encodeSnapshot` and `digest`).
 ///
 /// The messages themselves stay in the log. A bounded number of the newest ones is also in memory, for live delivery
 /// and for clients that resume.
@@ -53,6 +53,8 @@ package struct PartitionState: Sendable {
     var eras = RoomEras()
     var relays = RelayStreams<PublishOutcome>()
     var schedule = Schedule()
+    /// By slot, for rooms with keys.
+    var tables: [Int: KeyedTable] = [:]
     /// Publishes in the retained log that were rejected, by log index and position among the entry's publishes.
     var rejected: Deque<Rejected> = []
 
@@ -78,6 +80,10 @@ package struct PartitionState: Sendable {
     var logStarts = SlotQueue()
     /// Empty rooms: since when they are empty, or when their cursors will have expired.
     var vacancies = SlotQueue()
+    /// By room: no key of its table expires before this.
+    var keyExpiries = SlotQueue()
+    /// The size of the messages in all tables.
+    package internal(set) var tableBytes = 0
     /// Approximate size of all retained messages in the log.
     package internal(set) var retainedBytes = 0
     /// Approximate size of all messages that were dropped since this value was created.
@@ -113,6 +119,8 @@ package struct PartitionState: Sendable {
         )
         /// A scheduled message was published.
         case released(RoomName, epoch: UInt64, Publication)
+        /// A change that the owner has proposed was decided. Without a publication, its terms did not hold.
+        case changed(RoomName, epoch: UInt64, Publication?)
         /// The number of cursors that have moved.
         case cursorsMoved(Int)
         /// The number of rooms that an `end` command has removed.
@@ -188,6 +196,9 @@ package struct PartitionState: Sendable {
                 ordinal += 1
             case .release:
                 applyRelease(try Release(from: &reader, of: data), index, ordinal, &effects)
+                ordinal += 1
+            case .change:
+                applyChange(try PublishCommand(from: &reader, of: data), index, ordinal, &effects)
                 ordinal += 1
             case .cursors:
                 try applyCursors(&reader, &effects)
@@ -292,8 +303,11 @@ package struct PartitionState: Sendable {
                 limits: limits
             ) {
                 outcome = verdict
+            } else if let terms = command.terms, let refusal = refusal(of: command.body, terms, in: slot) {
+                outcome = refusal
             } else {
                 let appended = append(command, to: slot, index: index, ordinal: ordinal)
+                if let terms = command.terms { enter(appended, terms, in: slot) }
                 publication = appended
                 outcome = .appended(Position(epoch: rooms[slot].epoch, offset: appended.offset))
             }

@@ -6,21 +6,22 @@ import Primitives
 package struct PresenceMember: Equatable, Sendable {
     /// A digest of the connection's id. It names the member in its room, and lists are sorted by it.
     package let id: UInt64
-    /// `since`, the lengths of `client`, `user` and `info` in two bytes each, these three, and `roomInfo`.
+    /// `since`, the lengths of `client`, `user`, `info` and `roomInfo` in two bytes each, these four, and `data`.
     package let bytes: [UInt8]
 
-    private static let headBytes = 14
+    private static let headBytes = 16
     private static let fieldMax = Int(UInt16.max)
-    package static let bytesMax = headBytes + 4 * fieldMax
+    package static let bytesMax = headBytes + 5 * fieldMax
 
     package init(
         client: ArraySlice<UInt8>,
         user: ArraySlice<UInt8>,
         info: ArraySlice<UInt8> = [],
         roomInfo: ArraySlice<UInt8> = [],
+        data: ArraySlice<UInt8> = [],
         since: Timestamp
     ) {
-        let fields = [client, user, info, roomInfo]
+        let fields = [client, user, info, roomInfo, data]
         precondition(fields.allSatisfy { $0.count <= PresenceMember.fieldMax }, "names and tokens have lower limits")
         var writer = ByteWriter(capacity: fields.reduce(PresenceMember.headBytes) { $0 + $1.count })
         writer.write(since)
@@ -31,7 +32,7 @@ package struct PresenceMember: Equatable, Sendable {
     }
 
     package init(decoding bytes: [UInt8]) throws(DecodeError) {
-        guard bytes.count >= PresenceMember.headBytes, PresenceMember.start(of: 3, in: bytes) <= bytes.count else {
+        guard bytes.count >= PresenceMember.headBytes, PresenceMember.start(of: 4, in: bytes) <= bytes.count else {
             throw .malformed("member")
         }
         self.bytes = bytes
@@ -49,7 +50,18 @@ package struct PresenceMember: Equatable, Sendable {
     /// JSON about the connection, or empty.
     package var info: ArraySlice<UInt8> { field(2) }
     /// JSON about the connection in this room, or empty.
-    package var roomInfo: ArraySlice<UInt8> { bytes[PresenceMember.start(of: 3, in: bytes)...] }
+    package var roomInfo: ArraySlice<UInt8> { field(3) }
+    /// JSON that the client has set itself, or empty.
+    package var data: ArraySlice<UInt8> { bytes[PresenceMember.start(of: 4, in: bytes)...] }
+
+    package func with(data: ArraySlice<UInt8>) -> PresenceMember {
+        PresenceMember(client: client, user: user, info: info, roomInfo: roomInfo, data: data, since: since)
+    }
+
+    /// Returns true if the two differ in nothing but `data`.
+    package func isSameVisit(as other: PresenceMember) -> Bool {
+        bytes.dropLast(data.count) == other.bytes.dropLast(other.data.count)
+    }
 
     /// About the size of the member in a reply to a client, where its fields have names and its id occurs twice.
     package var weight: Int { bytes.count + 96 }
@@ -75,4 +87,6 @@ package struct PresenceMember: Equatable, Sendable {
 package enum PresenceEvent: Equatable, Sendable {
     case joined(PresenceMember)
     case left(PresenceMember)
+    /// The member has other `data`.
+    case updated(PresenceMember)
 }

@@ -21,8 +21,12 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     case scheduled(Timestamp)
     /// The partition's scheduled messages would take more than `Schedule.bytesMax`.
     case scheduleFull
-    /// This many messages were removed.
+    /// This many messages or keys were removed.
     case removed(UInt64)
+    /// Nothing was published, because the condition with this index in `TableTerms` does not hold.
+    case unmet(condition: UInt64)
+    /// The room has as many keys as it may, or the partition's tables would take more than `KeyedTable.bytesMax`.
+    case tableFull
 
     package func encode(into writer: inout ByteWriter) {
         func position(_ tag: UInt8, _ position: Position) {
@@ -49,6 +53,10 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case .removed(let count):
             writer.write(UInt8(9))
             writer.writeVarint(count)
+        case .unmet(let condition):
+            writer.write(UInt8(10))
+            writer.writeVarint(condition)
+        case .tableFull: writer.write(UInt8(11))
         }
     }
 
@@ -65,6 +73,8 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case 7: self = .scheduled(try reader.readVarint())
         case 8: self = .scheduleFull
         case 9: self = .removed(try reader.readVarint())
+        case 10: self = .unmet(condition: try reader.readVarint())
+        case 11: self = .tableFull
         default: throw .unknown(field: "publish outcome", value: UInt64(tag))
         }
     }

@@ -32,8 +32,8 @@ package struct Publication: Equatable, Sendable {
 
 /// The content of a message: the payload and the publisher's options.
 ///
-/// Format: flags u8, then if flagged the time to live as a varint and the length-prefixed tags, then the payload up to
-/// the end.
+/// Format: flags u8, then if flagged the time to live as a varint, and the length-prefixed key, tags and parts of the
+/// sender, then the payload up to the end.
 package struct MessageBody: Equatable, Sendable {
     /// The payload is one JSON value, which is sent unchanged. Otherwise it is opaque bytes.
     package var isJSON: Bool
@@ -44,6 +44,9 @@ package struct MessageBody: Equatable, Sendable {
     package var payload: ArraySlice<UInt8>
     /// The client that has sent it, if it has proved who it is. Since feature level 2.
     package var sender: Sender?
+    /// The row of a keyed room that the message sets or removes. Since feature level 3.
+    package var key: [UInt8]?
+    package var isRemoval = false
 
     package struct Sender: Equatable, Sendable {
         package var user: ArraySlice<UInt8>
@@ -81,11 +84,20 @@ package struct MessageBody: Equatable, Sendable {
         self.tags = tags
     }
 
+    /// Removes a row of a keyed room.
+    package init(removing key: [UInt8], payload: ArraySlice<UInt8> = Array("null".utf8)[...]) {
+        self.init(payload: payload)
+        self.key = key
+        isRemoval = true
+    }
+
     private static let json: UInt8 = 1
     private static let ttl: UInt8 = 2
     private static let tagged: UInt8 = 4
     private static let signed: UInt8 = 8
     private static let signedForRoom: UInt8 = 16
+    private static let keyed: UInt8 = 32
+    private static let removal: UInt8 = 64
 
     package func encode(into writer: inout ByteWriter) {
         var flags: UInt8 = 0
@@ -93,8 +105,10 @@ package struct MessageBody: Equatable, Sendable {
         if timeToLive > 0 { flags |= MessageBody.ttl }
         if !tags.isEmpty { flags |= MessageBody.tagged }
         if let sender { flags |= sender.roomInfo.isEmpty ? MessageBody.signed : MessageBody.signedForRoom }
+        if key != nil { flags |= isRemoval ? MessageBody.keyed | MessageBody.removal : MessageBody.keyed }
         writer.write(flags)
         if timeToLive > 0 { writer.writeVarint(timeToLive) }
+        if let key { writer.writeBytes(key) }
         if !tags.isEmpty { writer.writeBytes(tags) }
         if let sender {
             for part in [sender.user, sender.client, sender.info] { writer.writeBytes(part) }
@@ -124,7 +138,7 @@ package struct MessageBody: Equatable, Sendable {
             var reader = ByteReader(raw)
             do throws(DecodeError) {
                 let flags = try reader.readByte()
-                guard flags & ~31 == 0 else { throw .unknown(field: "message flags", value: UInt64(flags)) }
+                guard flags & ~127 == 0 else { throw .unknown(field: "message flags", value: UInt64(flags)) }
                 let ttl = flags & MessageBody.ttl != 0 ? try reader.readVarint() : 0
                 func part(_ name: StaticStringName) throws(DecodeError) -> ArraySlice<UInt8> {
                     let count = try reader.readCount(limit: reader.remaining, name)
@@ -132,6 +146,7 @@ package struct MessageBody: Equatable, Sendable {
                     _ = try reader.readRaw(count: count)
                     return body[start..<(start + count)]
                 }
+                let key = flags & MessageBody.keyed != 0 ? Array(try part("key")) : nil
                 let tags = flags & MessageBody.tagged != 0 ? try part("tags") : []
                 var sender: Sender?
                 if flags & (MessageBody.signed | MessageBody.signedForRoom) != 0 {
@@ -139,21 +154,38 @@ package struct MessageBody: Equatable, Sendable {
                     sender = Sender(user: user, client: client, info: try part("sender"))
                     if flags & MessageBody.signedForRoom != 0 { sender?.roomInfo = try part("sender") }
                 }
-                return .success(
-                    MessageBody(
-                        payload: body[(body.startIndex + reader.position)...],
-                        isJSON: flags & MessageBody.json != 0,
-                        timeToLive: ttl,
-                        tags: tags,
-                        sender: sender
-                    )
+                var message = MessageBody(
+                    payload: body[(body.startIndex + reader.position)...],
+                    isJSON: flags & MessageBody.json != 0,
+                    timeToLive: ttl,
+                    tags: tags,
+                    sender: sender
                 )
+                (message.key, message.isRemoval) = (key, flags & MessageBody.removal != 0)
+                return .success(message)
             } catch {
                 return .failure(error)
             }
         }
         self = try result.get()
     }
+
+    /// Where an encoded body has its key. Nil if it has none.
+    @inline(__always)
+    static func keyRange(in body: UnsafeRawBufferPointer) -> Range<Int>? {
+        var reader = ByteReader(body)
+        guard let flags = try? reader.readByte(), flags & keyed != 0 else { return nil }
+        if flags & ttl != 0 { _ = try? reader.readVarint() }
+        guard let count = try? reader.readCount(limit: .max, "key"), count <= reader.remaining else { return nil }
+        return reader.position..<(reader.position + count)
+    }
+
+    /// The key of an encoded body. Does not decode the rest.
+    package static func key(of body: ArraySlice<UInt8>) -> ArraySlice<UInt8>? {
+        body.withUnsafeBytes(keyRange).map { body.dropFirst($0.lowerBound).prefix($0.count) }
+    }
+
+    static func isRemoval(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & removal != 0 }
 
     /// The time to live of an encoded body, or 0. Does not decode the rest.
     package static func timeToLive(of body: ArraySlice<UInt8>) -> UInt64 {

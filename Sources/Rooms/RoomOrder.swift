@@ -10,17 +10,20 @@ package enum RoomOrder: Equatable, Sendable {
     case cancel(RoomName, id: [UInt8])
     /// Removes all messages that the room has retained. Its epoch and offsets go on. The outcome is `removed`.
     case clear(RoomName)
+    /// Removes all keys of a keyed room. The outcome is `removed`.
+    case clearTable(RoomName)
 
     /// The first bytes, which neither a `PublishCommand` nor a `RoomPart` has.
     private enum Tag: UInt8 {
         case schedule = 0x81
         case cancel = 0x82
         case clear = 0x83
+        case clearTable = 0x84
     }
 
     package var room: RoomName {
         switch self {
-        case .schedule(let room, _, _), .cancel(let room, _), .clear(let room): room
+        case .schedule(let room, _, _), .cancel(let room, _), .clear(let room), .clearTable(let room): room
         }
     }
 
@@ -42,6 +45,7 @@ package enum RoomOrder: Equatable, Sendable {
             begin(.cancel)
             writer.writeBytes(id)
         case .clear: begin(.clear)
+        case .clearTable: begin(.clearTable)
         }
         return writer.bytes
     }
@@ -56,6 +60,7 @@ package enum RoomOrder: Equatable, Sendable {
             self = .schedule(room, try ScheduledMessage(from: &reader), delay: delay)
         case .cancel: self = .cancel(room, id: try reader.readBytes(limit: ScheduledMessage.idLimit, "schedule id"))
         case .clear: self = .clear(room)
+        case .clearTable: self = .clearTable(room)
         case nil: throw .unknown(field: "order", value: UInt64(tag))
         }
         try reader.expectEnd()

@@ -37,6 +37,7 @@ extension PartitionState {
         var tail: Deque<Publication> = []
         /// The number of rows in `tailOrder` whose messages were already removed.
         var droppedFromTail = 0
+        var hasTable = false
 
         init(name: RoomName, epoch: UInt64, policy: NamespacePolicy) {
             self.name = name
@@ -48,7 +49,7 @@ extension PartitionState {
         static let free = Room(name: RoomName([UInt8]()), epoch: 0, policy: NamespacePolicy())
 
         /// Whether only subscribers would notice if the room ended.
-        var isEmpty: Bool { first == next && producers.isEmpty }
+        var isEmpty: Bool { first == next && producers.isEmpty && !hasTable }
 
         /// The first log entry that the room needs, or nil.
         var logStart: LogIndex? {

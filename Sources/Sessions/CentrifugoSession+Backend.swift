@@ -47,13 +47,14 @@ extension CentrifugoSession {
             deliver(success.publications[...], room: success.room)
             appear(in: name)
         case .failure(let error):
-            memberships.removeAll { $0.name == name }
+            failed(toJoin: name)
             edge.note(.limit, "not in \(name.description): \(error.clientError.message)", client: self.name)
         }
     }
 
     func call(_ id: UInt32, _ method: ArraySlice<UInt8>, _ data: ArraySlice<UInt8>) {
         if method.elementsEqual("vencejo.publish".utf8) { return publish(id, body: data) }
+        if method.elementsEqual("vencejo.presence".utf8) { return describeMember(id, body: data) }
         guard let procedures = edge.procedures else {
             return reply(id, ClientError(code: 108, message: "not available: the server has no gateway.rpc_url"))
         }

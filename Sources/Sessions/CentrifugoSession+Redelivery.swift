@@ -73,6 +73,7 @@ extension CentrifugoSession {
         var again = edge.outgoing(publication, epoch: page.epoch)
         again.attempt = UInt64(known.attempts + 1)
         edge.metrics.redeliveries += 1
+        edge.count(in: room) { $0.repeated += 1 }
         send { PushEncoder.appendPublication(channel: membership.name.bytes, again, as: format, to: &$0) }
     }
 
@@ -114,7 +115,7 @@ extension CentrifugoSession {
     private func giveUp(upTo offset: UInt64, _ membership: Membership) {
         let position = Position(epoch: edge.rooms[membership.room]?.epoch ?? 0, offset: offset)
         do throws(RequestError) {
-            try settle(membership.name, position)
+            try settle(membership.name, position, isGivenUp: true)
             send { PushEncoder.appendGivenUp(channel: membership.name.bytes, offset: offset, as: format, to: &$0) }
         } catch {
             // The connection's queue was full, and the room will be read again from an earlier offset.
@@ -123,10 +124,11 @@ extension CentrifugoSession {
     }
 
     /// Acknowledges everything up to the position.
-    func settle(_ room: RoomName, _ position: Position) throws(RequestError) {
-        try edge.broker.acknowledge(id, room: room, position: position)
+    func settle(_ room: RoomName, _ position: Position, isGivenUp: Bool = false) throws(RequestError) {
+        let count = try edge.broker.acknowledge(id, room: room, position: position)
         edge.calledBroker()
-        guard !redeliveries.isEmpty, let membership = memberships.first(where: { $0.name == room }) else { return }
+        guard let membership = memberships.first(where: { $0.name == room }) else { return }
+        edge.count(in: membership.room) { if isGivenUp { $0.givenUp += count } else { $0.acknowledged += count } }
         change(redeliveryIn: membership.room) { $0.settle(upTo: position.offset, at: edge.now) }
     }
 

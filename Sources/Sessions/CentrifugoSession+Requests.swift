@@ -14,9 +14,14 @@ extension CentrifugoSession {
             return reply(id, PublishRequest.refusal(of: request.unsupported.map(\.description)))
         }
         let room = RoomName(request.channel)
-        if let refusal = publishRefusal(of: room, bytes: request.data.count) { return reply(id, refusal) }
+        let isKeyed = request.key != nil
+        if let refusal = publishRefusal(of: room, bytes: request.data.count, isKeyed: isKeyed) {
+            return reply(id, refusal)
+        }
+        let token = RequestToken(session: self.id, command: UInt64(id) | (isCall ? CentrifugoSession.callMark : 0))
+        guard !isKeyed else { return publishKey(token, request, from: sender(in: room)) }
         edge.broker.publish(
-            RequestToken(session: self.id, command: UInt64(id) | (isCall ? CentrifugoSession.callMark : 0)),
+            token,
             room: room,
             body: request.encodedBody(from: sender(in: room)),
             producer: request.producerStamp,

@@ -17,9 +17,12 @@ extension CentrifugoSession {
         _ = connection.takePlace(of: identity)
         // The new token may give fewer rights. One that does not name a room again, as many backends make it, takes no
         // right to read it.
-        for membership in memberships
-        where !membership.hasToken && edge.readRefusal(of: membership.name, by: identity) != nil {
-            expel(from: membership.name, .server)
+        for membership in memberships where !membership.hasToken {
+            let members = membership.followsRoster ? RosterMap.room(of: membership.name, membership.map) : nil
+            if edge.refusal(of: members == nil ? .read : .presence, in: members ?? membership.name, by: identity) != nil
+            {
+                expel(from: membership.name, .server)
+            }
         }
         send {
             ReplyEncoder.appendRefresh(

@@ -246,6 +246,7 @@ final class CentrifugoSession: ClientSession {
             // SDKs try again after this code. The user's last connection may be broken, and only seem to be there.
             return close(Disconnect(code: 3013, reason: "this user or its role has too many connections"))
         }
+        arrive()
         var connecting = Connecting(id: id, deadline: edge.now + .seconds(1))
         connecting.canRefresh = !request.token.isEmpty
         connecting.data = data
@@ -411,6 +412,7 @@ final class CentrifugoSession: ClientSession {
             return reply(id, PublishRequest.refusal(of: request.unsupported.map(\.description)))
         }
         if request.acknowledgement?.cursor.contains(ConsumerName.separator) == true { return reply(id, .badRequest) }
+        if request.map.kind == .clients || request.map.kind == .users { return followRoster(id, request) }
         var token: TokenClaims?
         if request.token.isEmpty {
             if let refusal = edge.readRefusal(of: name, by: identity) { return reply(id, refusal) }
@@ -421,16 +423,18 @@ final class CentrifugoSession: ClientSession {
                 return reply(id, error.subscriptionError)
             }
         }
+        if request.map.kind == .keys, readTable(id, request) { return }
         var options = SubscribeOptions(request)
         options.patience = .brief
+        var stay = Membership.Stay.none
         if let row = memberships.firstIndex(where: { $0.name == name }) {
             guard memberships[row].isServerSide else { return reply(id, .alreadySubscribed) }
-            giveWay(row)
+            stay = giveWay(row)
             options.takesOver = true
         } else if clientSideRooms >= edge.configuration.roomsPerConnection {
             return reply(id, RequestError.tooManySubscriptions.clientError)
         }
-        join(name, request, options, for: UInt64(id), isServerSide: false, token)
+        join(name, request, options, for: UInt64(id), isServerSide: false, token, stay)
     }
 
     private func join(
@@ -439,14 +443,17 @@ final class CentrifugoSession: ClientSession {
         _ options: SubscribeOptions,
         for number: UInt64,
         isServerSide: Bool,
-        _ token: TokenClaims? = nil
+        _ token: TokenClaims? = nil,
+        _ stay: Membership.Stay = .none
     ) {
         var options = options
         var membership = membership(name, for: number, isServerSide: isServerSide)
+        membership.stay = stay
         if let token { admit(&membership, by: token) }
         if !membership.details.info.isEmpty { hasRoomInfo = true }
         membership.recovers = request?.recover == true
-        membership.rejectsUnrecovered = request?.rejectsUnrecovered == true
+        if !isServerSide { membership.map = request?.map.kind ?? .none }
+        membership.rejectsUnrecovered = request?.rejectsUnrecovered == true || membership.map == .keys
         membership.wantsJoinLeave = request?.wantsJoinLeave == true
         if let wanted = request?.acknowledgement {
             let most = edge.configuration.ackWindow
@@ -476,6 +483,11 @@ final class CentrifugoSession: ClientSession {
                 return reply(id, .unrecoverablePosition)
             }
             fill(&answer, from: &rest, room: success.room)
+            if membership.map == .keys {
+                // The SDK only hands over the table that it has read if it has not recovered.
+                (answer.recovered, answer.wasRecovering) = (membership.recovers, membership.recovers)
+                answer.map = MapResult(.keys, .live)
+            }
             if let gap = success.gap { send(gap, name.bytes, epoch: success.epoch) }
             let bytes = answer.publications.indices.reduce(120) { $0 + answer.publications[$1].data.count + 80 }
             send(expecting: bytes) { ReplyEncoder.appendSubscribe(id: id, answer, as: format, to: &$0) }
@@ -483,7 +495,7 @@ final class CentrifugoSession: ClientSession {
             appear(in: name)
             deliver(rest, room: success.room)
         case .failure(let error):
-            memberships.removeAll { $0.name == name }
+            failed(toJoin: name)
             reply(id, error.clientError)
         }
     }

@@ -47,6 +47,7 @@ extension ClientEdge {
             for (room, count) in connectionsByRoom(chosen) where glob?.matches(room.bytes) ?? true {
                 answer.report.count(count, in: Array(room.bytes))
             }
+        case .report(let channel): answer.report.deliveries = reports[RoomName(channel)]
         case .info:
             let counts = connectionsByRoom(chosen)
             answer.users = Set(chosen.map(\.identity.user)).subtracting([[]])

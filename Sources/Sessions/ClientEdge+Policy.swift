@@ -1,5 +1,6 @@
 import Access
 import ClientProtocol
+import Hubs
 import Primitives
 import Rooms
 import WebSocket
@@ -19,7 +20,11 @@ extension ClientEdge {
 
     func refusal(of action: Action, in room: RoomName, by identity: Identity) -> ClientError? {
         let rules = namespaces[namespaces.row(of: room)]
-        guard let reason = Access.decide(identity, action, room, under: rules.access) else { return nil }
+        // Dead letters come from a room with other rules, so no namespace opens them.
+        let isLetters = configuration.letterRooms.contains(room)
+        guard let reason = Access.decide(identity, action, room, under: isLetters ? .tokensOnly : rules.access) else {
+            return nil
+        }
         metrics.refuse(reason)
         audit(action, room, by: identity, refusal: reason)
         return .permissionDenied
@@ -31,6 +36,7 @@ extension ClientEdge {
     func publishRefusal(
         of room: RoomName,
         bytes: Int,
+        isKeyed: Bool = false,
         by identity: Identity,
         _ allowance: inout PublishAllowance
     ) -> (error: ClientError, status: HTTPStatus)? {
@@ -41,6 +47,12 @@ extension ClientEdge {
             audit(.publish, room, by: identity, refusal: reason)
             return (.permissionDenied, .forbidden)
         }
+        if isOwn(room) {
+            return (ClientError(code: 103, message: "permission denied: only the nodes write to this room"), .forbidden)
+        }
+        if isKeyed != rules.isKeyed {
+            return (isKeyed ? .notKeyed : RequestError.keyed.clientError, .badRequest)
+        }
         if bytes > rules.maxMessageSize {
             metrics.refuse(.messageSize)
             let error = ClientError(
@@ -49,25 +61,32 @@ extension ClientEdge {
             )
             return (error, .contentTooLarge)
         }
-        if let rate = rules.rate, !allowance.take(rate, namespace: row, now: now) {
+        if let error = rateRefusal(in: row, by: identity, &allowance) { return (error, .tooManyRequests) }
+        audit(.publish, room, by: identity)
+        return nil
+    }
+
+    /// Uses one token of the allowance and of the user's quota, or returns which of them has none.
+    func rateRefusal(in namespace: Int32, by identity: Identity, _ allowance: inout PublishAllowance) -> ClientError? {
+        if let rate = namespaces.rate(namespace), !allowance.take(rate, namespace: namespace, now: now) {
             metrics.refuse(.publishRate)
-            let error = ClientError(
+            return ClientError(
                 code: 111,
                 message: "too many publications: the rate of this room's namespace is exceeded; nothing was done",
                 isTemporary: true
             )
-            return (error, .tooManyRequests)
         }
         if let quota = configuration.publishQuota, !identity.user.isEmpty, !quota.take(identity, at: now) {
             metrics.refuse(.userRate)
-            let error = ClientError(
-                code: 111,
-                message: "too many publications of this user; nothing was done",
-                isTemporary: true
-            )
-            return (error, .tooManyRequests)
+            let message = "too many publications of this user; nothing was done"
+            return ClientError(code: 111, message: message, isTemporary: true)
         }
-        audit(.publish, room, by: identity)
         return nil
+    }
+
+    func isKeyed(_ room: RoomName) -> Bool { isOwn(room) || namespaces[namespaces.row(of: room)].isKeyed }
+
+    private func isOwn(_ room: RoomName) -> Bool {
+        configuration.ownRooms.contains(room) || configuration.letterRooms.contains(room)
     }
 }

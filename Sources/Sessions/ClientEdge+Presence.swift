@@ -43,14 +43,36 @@ extension ClientEdge {
 
     // MARK: Joins and leaves
 
-    /// The events are encoded once for each format.
     func announce(_ events: [PresenceEvent], in room: RoomName, to watchers: [SessionID]) {
-        for format in [ClientFormat.json, .protobuf] {
+        let moves = events.compactMap { event -> (info: ClientInfo, hasLeft: Bool)? in
+            switch event {
+            case .joined(let member): (ClientInfo(member), false)
+            case .left(let member): (ClientInfo(member), true)
+            case .updated: nil
+            }
+        }
+        push(moves, in: room, to: watchers) { move, format, out in
+            if move.hasLeft {
+                PushEncoder.appendLeave(channel: room.bytes, move.info, as: format, to: &out)
+            } else {
+                PushEncoder.appendJoin(channel: room.bytes, move.info, as: format, to: &out)
+            }
+        }
+    }
+
+    /// Sends pushes that must not be dropped. They are encoded once for each format.
+    func push<Item>(
+        _ items: [Item],
+        in room: RoomName,
+        to watchers: [SessionID],
+        _ append: (Item, ClientFormat, inout [UInt8]) -> Void
+    ) {
+        for format in [ClientFormat.json, .protobuf] where !items.isEmpty {
             var frames: [[UInt8]] = []
             var kept: Range<Int>?
             for id in watchers {
                 guard let session = session(id), session.format == format else { continue }
-                if frames.isEmpty { frames = PresencePushes.encode(events, in: room, as: format) }
+                if frames.isEmpty { frames = PresencePushes.frames(of: items, as: format) { append($0, format, &$1) } }
                 var sent = 0
                 if !presencePushes.isBehind(id) {
                     while sent < frames.count, offer(frames[sent], to: session) { sent += 1 }

@@ -78,10 +78,12 @@ package final class ClientEdge {
     /// acknowledgements.
     private var lastDelivered: EncodedPublication?
     var presencePushes = PresencePushes()
+    var rosterMaps = RosterMaps()
+    var reports = RoomReports()
 
     private var resumable: [ClientSession] = []
     private var closing: [(session: ClientSession, disconnect: Disconnect)] = []
-    private var chance: Xoshiro256
+    private lazy var chance = Xoshiro256(seed: loop.randomNumber())
     private var lastRequest: UInt32 = 0
     private lazy var clientSeed = (high: loop.randomNumber(), low: loop.randomNumber())
 
@@ -103,7 +105,6 @@ package final class ClientEdge {
         deflater = namespaces.deflates ? MessageDeflater() : nil
         inflater = namespaces.deflates ? MessageInflater() : nil
         messageIDs = MessageIDs(node: configuration.node, shard: configuration.shard, start: loop.wall)
-        chance = Xoshiro256(seed: loop.randomNumber())
     }
 
     // MARK: Connections
@@ -268,6 +269,7 @@ package final class ClientEdge {
         }
         resumeWaiting()
         if !presencePushes.isEmpty { catchUpOnPresence() }
+        if rosterMaps.count > 0 { tickRosterMaps() }
         if !leaving.isEmpty { letGo() }
         finishInput()
     }
@@ -354,7 +356,9 @@ package final class ClientEdge {
         case .broadcast(let room, let publication): broadcast(room, publication)
         case .publications(let id, let room, let publications):
             guard let session = session(id) else { return }
-            for publication in publications { deliver(publication, room: room, to: session) }
+            for publication in coalesces(room, for: session) ? publications.coalesced : publications {
+                deliver(publication, room: room, to: session)
+            }
         case .published(let token, let result):
             if let session = session(token.session) {
                 session.published(token.command, result)
@@ -382,7 +386,14 @@ package final class ClientEdge {
             } else {
                 publisher(token.session)?.take(.presence(result), to: token.command)
             }
-        case .channels(let token, let result): publisher(token.session)?.take(.channels(result), to: token.command)
+        case .roster(let serial, let events): rosterChanged(serial, events)
+        case .channels(let token, let result):
+            if let session = session(token.session) as? CentrifugoSession {
+                session.tableWasRead(token.command, result)
+                session.answered()
+            } else {
+                publisher(token.session)?.take(.channels(result), to: token.command)
+            }
         // For the shim.
         case .keys, .served, .keysChanged, .received, .patternSubscribed, .patternMessage: break
         }
@@ -390,10 +401,19 @@ package final class ClientEdge {
 
     // MARK: Messages
 
+    /// A consumer that acknowledges gets every change.
+    private func coalesces(_ room: HubRoomID, for session: ClientSession) -> Bool {
+        guard namespaces.coalesceAny, let membership = session.memberships.first(where: { $0.room == room }) else {
+            return false
+        }
+        return membership.ackWindow == nil && namespaces.table(membership.namespace)?.coalesces == true
+    }
+
     /// Notes a room that a session has joined, under the broker's number for it.
     func note(_ room: HubRoomID, _ name: RoomName, epoch: UInt64, isStored: Bool) {
         let policy = broker.policy(of: room)
         if let known = rooms[room], known.epoch == epoch, RoomName(known.name) == name { return }
+        let rules = namespaces[namespaces.row(of: name)]
         rooms.set(
             room,
             RoomRecord(
@@ -402,7 +422,8 @@ package final class ClientEdge {
                 isStored: isStored,
                 deliveryClass: policy.deliveryClass,
                 priority: policy.priority,
-                isDeflated: namespaces[namespaces.row(of: name)].isDeflated
+                isDeflated: rules.isDeflated,
+                countsDeliveries: rules.countsDeliveries
             )
         )
     }
@@ -432,6 +453,7 @@ package final class ClientEdge {
                 session.enqueueBehind(encoded.frame(as: session.form))
             }
         }
+        if record.countsDeliveries { count(in: room) { $0.delivered += UInt64(served) } }
         let latency = wall > publication.timestamp ? wall - publication.timestamp : 0
         metrics.latency.add(.milliseconds(latency), count: served)
     }
@@ -447,6 +469,7 @@ package final class ClientEdge {
         session.wasHanded(publication.offset, in: room, isStale: isStale)
         if isStale { return metrics.drop(record.deliveryClass, .stale) }
         if session.isPaused(room) { return }
+        if record.countsDeliveries { count(in: room) { $0.delivered += 1 } }
         if lastDelivered?.isSame(publication, room: room, epoch: record.epoch) != true {
             lastDelivered = encode(publication, room, record)
         }
@@ -460,6 +483,7 @@ package final class ClientEdge {
             metrics.drop(record.deliveryClass, .stale)
             return nil
         }
+        if record.countsDeliveries { count(in: room) { $0.delivered += 1 } }
         var id: [UInt8] = []
         messageIDs.append(epoch: record.epoch, offset: publication.offset, isStored: record.isStored, to: &id)
         return EncodedPublication.outgoing(publication, isStored: record.isStored, id: id)

@@ -24,7 +24,7 @@ class ClientSession {
     private final var parser: FrameParser
     /// Publishes and history reads that the broker has not answered. Subscribes are not counted, because the limit of
     /// rooms per session bounds them. An SDK sends them all at once, and gives up the connection if one takes too long.
-    private final var outstanding = 0
+    private(set) final var outstanding = 0
     /// A drain has asked the session to leave. Nothing more is read, but pending replies and messages are still
     /// written.
     private final var isLeaving = false
@@ -46,6 +46,10 @@ class ClientSession {
     private final var hasUnflushed = false
     /// The connection's last report.
     private final var isWritable: Bool
+    /// The lifecycle room has been told of the connection.
+    final var isReported = false
+    /// The end of the connection has been reported.
+    final var hasDeparted = false
 
     final var memberships: [Membership] = []
 
@@ -183,6 +187,7 @@ class ClientSession {
         case .close:
             var frame: [UInt8] = []
             FrameWriter.appendClose(event.closeCode, to: &frame)
+            depart(code: (event.closeCode ?? .noStatus).rawValue, reason: "closed by the client")
             finish(with: frame, code: event.closeCode ?? .noStatus, waitsForPeer: true)
         }
     }
@@ -218,10 +223,15 @@ class ClientSession {
     }
 
     /// Returns why a publication is refused, or nil if it is accepted.
-    final func publishRefusal(of room: RoomName, bytes: Int) -> ClientError? {
+    final func publishRefusal(of room: RoomName, bytes: Int, isKeyed: Bool = false) -> ClientError? {
         let isAllowed = memberships.contains { $0.details.mayPublish && $0.name == room }
         let publisher = isAllowed ? identity.asPublisher : identity
-        return edge.publishRefusal(of: room, bytes: bytes, by: publisher, &allowance)?.error
+        return edge.publishRefusal(of: room, bytes: bytes, isKeyed: isKeyed, by: publisher, &allowance)?.error
+    }
+
+    /// The same for something that only counts towards the rates.
+    final func rateRefusal(in room: RoomName) -> ClientError? {
+        edge.rateRefusal(in: edge.namespaces.row(of: room), by: identity, &allowance)
     }
 
     // MARK: Rooms
@@ -240,32 +250,6 @@ class ClientSession {
         edge.calledBroker()
     }
 
-    /// The client has shown a token for the room.
-    final func admit(_ membership: inout Membership, by claims: TokenClaims) {
-        membership.hasToken = true
-        membership.details = claims.details[membership.name] ?? RoomDetails()
-        membership.tokenEnd = claims.end
-        membership.tokenDeadline = edge.deadline(of: claims)
-        edge.arm(connection, at: membership.tokenDeadline)
-    }
-
-    final func membership(_ name: RoomName, for number: UInt64, isServerSide: Bool) -> Membership {
-        Membership(
-            name: name.compacted(),
-            pending: number,
-            namespace: edge.namespaces.row(of: name),
-            isServerSide: isServerSide,
-            details: identity.details[name] ?? RoomDetails()
-        )
-    }
-
-    /// The broker has answered the subscribe to a room. Returns false if it is no longer wanted.
-    final func settle(_ number: UInt64, _ name: RoomName) -> Bool {
-        guard let row = memberships.firstIndex(where: { $0.name == name && $0.pending == number }) else { return false }
-        memberships[row].pending = nil
-        return true
-    }
-
     /// The session has joined the room.
     @discardableResult
     final func enter(_ name: RoomName, _ success: Hubs.SubscribeResult) -> Membership? {
@@ -274,6 +258,7 @@ class ClientSession {
         memberships[row].room = success.room
         joinedNamespace(memberships[row].namespace)
         entered(memberships[row], success)
+        arrive(in: row)
         return memberships[row]
     }
 
@@ -285,6 +270,7 @@ class ClientSession {
     final func leave(_ name: RoomName) {
         guard let row = memberships.firstIndex(where: { $0.name == name }) else { return }
         let former = memberships.remove(at: row)
+        departed(from: former)
         if former.room >= 0 { forget(former.room) }
         leftNamespace(former.namespace)
         _ = edge.broker.unsubscribe(id, room: name)
@@ -295,19 +281,22 @@ class ClientSession {
 
     /// The client subscribes to a room that the server had already given it. The room's queued messages are removed and
     /// will be read again, because the reply is sent before them. The position in the reply must not be ahead of what
-    /// the client has.
-    final func giveWay(_ row: Int) {
+    /// the client has. It does not leave the room, so the new membership goes on with the stay that is returned.
+    final func giveWay(_ row: Int) -> Membership.Stay {
         let given = memberships.remove(at: row)
         leftNamespace(given.namespace)
-        guard given.room >= 0, edge.rooms[given.room]?.isStored == true else { return }
-        spill()
-        if let next = forget(given.room) { edge.broker.pause(id, given.room, nextOffset: next) }
+        if given.room >= 0, edge.rooms[given.room]?.isStored == true {
+            spill()
+            if let next = forget(given.room) { edge.broker.pause(id, given.room, nextOffset: next) }
+        }
+        return given.stay
     }
 
     /// The broker has ended a subscription.
     final func resubscribe(_ name: RoomName) {
         guard let row = memberships.firstIndex(where: { $0.name == name }) else { return }
         let membership = memberships.remove(at: row)
+        departed(from: membership)
         if membership.room >= 0 { forget(membership.room) }
         leftNamespace(membership.namespace)
         lost(membership)
@@ -329,6 +318,10 @@ class ClientSession {
 
     /// Announces missing messages of a room.
     final func announce(_ gap: Gap, _ record: RoomRecord, _ room: HubRoomID) {
+        // A table with a hole would stay wrong. The SDK reconnects, is refused its position, and reads the table again.
+        guard !memberships.contains(where: { $0.room == room && $0.map == .keys }) else {
+            return close(.insufficientState)
+        }
         var frame: [UInt8] = []
         FrameWriter.append(format.opcode, lengthHint: 160, to: &frame) { appendGap(gap, record, to: &$0) }
         // The notice keeps its place among the room's messages, and is repeated with them if the queue is full.
@@ -636,6 +629,7 @@ class ClientSession {
         if let refusal = ClientRefusal(closing: disconnect.code) {
             edge.note(refusal, "closed with code \(disconnect.code), \(disconnect.reason)", client: name)
         }
+        depart(code: disconnect.code, reason: disconnect.reason)
         let code = CloseCode(disconnect.code)
         var frame: [UInt8] = []
         FrameWriter.appendClose(code, reason: disconnect.reason, to: &frame)
@@ -655,6 +649,7 @@ class ClientSession {
 
     /// The connection ends. The session is removed from the broker and the tables.
     final func end() {
+        depart(code: CloseCode.abnormal.rawValue, reason: "connection lost")
         hasEnded = true
         if let backlog { edge.metrics.queuedBytes -= backlog.bytes }
         backlog = nil

@@ -22,17 +22,29 @@ package protocol EdgeBroker: AnyObject {
     func order(_ token: RequestToken, _ order: RoomOrder)
     /// Answered by `.channels`.
     func scheduled(_ token: RequestToken, room: RoomName, after place: SchedulePlace, limit: Int)
+    /// Sets or removes a key of a room's table. Answered by `.published`.
+    func change(_ token: RequestToken, _ command: PublishCommand)
+    /// Answered by `.channels`.
+    func table(_ token: RequestToken, query: TableQuery)
+    /// Adds an event to the lifecycle room.
+    func report(_ visit: VisitChange, in room: RoomName)
     /// Answered by `.subscribed`.
     func subscribe(_ token: RequestToken, room: RoomName, options: SubscribeOptions)
     /// Takes effect at once. Returns false if the session was not subscribed.
     func unsubscribe(_ session: SessionID, room: RoomName) -> Bool
     /// Answered by `.history`.
     func history(_ token: RequestToken, room: RoomName, since: Position?, limit: Int, reverse: Bool)
-    func acknowledge(_ session: SessionID, room: RoomName, position: Position) throws(RequestError)
+    /// Returns how many messages were acknowledged for the first time.
+    func acknowledge(_ session: SessionID, room: RoomName, position: Position) throws(RequestError) -> UInt64
     /// Makes a subscribed session a member of the room. If it `watches`, it is named in `.presenceChanged`.
     func enter(_ session: SessionID, room: RoomName, as member: PresenceMember, watches: Bool)
     /// Answered by `.presenceAnswered`.
     func presence(_ token: RequestToken, query: PresenceQuery)
+    /// Sets what a member says of itself. Returns false if the session is not a member of the room.
+    func describe(_ session: SessionID, room: RoomName, by data: ArraySlice<UInt8>) -> Bool
+    /// The room's members and then their changes arrive as `.roster` with the returned number.
+    func followRoster(of room: RoomName) -> UInt64
+    func unfollowRoster(_ serial: UInt64)
 
     /// The connection's queue is empty. Its paused rooms catch up from the log.
     func sessionWritable(_ session: SessionID)

@@ -1,5 +1,6 @@
 import Access
 import Primitives
+import Rooms
 
 /// The settings of the client edge of one shard. `Node` fills them from `[gateway]`, `[limits]`, `[auth]` and
 /// `[heartbeat]`, and divides limits of the whole node by the number of shards.
@@ -75,6 +76,12 @@ package struct GatewayConfiguration: Sendable {
     package var upgradeRate: RateLimit?
     /// The room that every client with read access to it is subscribed to. Empty if there is none.
     package var broadcastRoom = "ws_broadcast"
+    /// The room that is told of connections. Nil: there is none.
+    package var lifecycleRoom: RoomName?
+    /// The keyed rooms that only nodes write to: the lifecycle room, and mirrors of keys.
+    package var ownRooms: Set<RoomName> = []
+    /// The keyed rooms with the dead letters of webhooks. Backends may remove keys there.
+    package var letterRooms: Set<RoomName> = []
     /// Whether clients without a token may connect.
     package var allowsAnonymous = true
     /// Checks the tokens of clients. Nil: clients have none.

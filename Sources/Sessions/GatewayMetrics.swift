@@ -34,6 +34,12 @@ package struct GatewayMetrics: Sendable {
     /// Messages that consumers were given again, and those that went to a dead-letter room after the last attempt.
     package var redeliveries: UInt64 = 0
     package var deadLetters: UInt64 = 0
+    /// Messages that webhooks and the lifecycle stream have taken, attempts that have failed, messages that became
+    /// dead letters, and those that retention took first.
+    package var forwarded: UInt64 = 0
+    package var forwardFailures: UInt64 = 0
+    package var forwardsGivenUp: UInt64 = 0
+    package var forwardsMissed: UInt64 = 0
     package var sendErrors: UInt64 = 0
     package var flushes: UInt64 = 0
     package var bytesIn: UInt64 = 0

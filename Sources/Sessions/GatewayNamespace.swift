@@ -28,8 +28,40 @@ package struct GatewayNamespace: Sendable, Equatable {
     package var presence = PresenceRules()
     /// Nil: a consumer gets a message again only when it subscribes again.
     package var redelivery: RedeliveryRules?
+    /// Nil unless the rooms are tables.
+    package var table: TableRules?
+    /// The lifecycle room is told who joins and leaves.
+    package var reportsMembers = false
+    /// What becomes of the messages is counted for each room.
+    package var countsDeliveries = false
 
     package init(prefix: [UInt8] = []) { self.prefix = prefix }
+}
+
+/// The rules of keyed rooms.
+package struct TableRules: Sendable, Equatable {
+    /// Who chooses the key when a client publishes.
+    package enum ClientKey: Sendable {
+        case any
+        /// The id of the connection. The key is removed when the connection leaves the room.
+        case client
+        case user
+    }
+
+    /// Milliseconds after which a key is removed unless its publisher says otherwise. 0 means never.
+    package var timeToLive: UInt64
+    /// 0 means any number.
+    package var keysMax: Int
+    package var clientKey: ClientKey
+    /// A subscriber that is behind skips changes that later ones have replaced.
+    package var coalesces: Bool
+
+    package init(timeToLive: UInt64 = 0, keysMax: Int = 0, clientKey: ClientKey = .any, coalesces: Bool = false) {
+        self.timeToLive = timeToLive
+        self.keysMax = keysMax
+        self.clientKey = clientKey
+        self.coalesces = coalesces
+    }
 }
 
 /// What clients learn of each other in the rooms of a namespace.
@@ -40,11 +72,14 @@ package struct PresenceRules: Sendable, Equatable {
     package var announces: Bool
     /// They need not ask for it.
     package var announcesToAll: Bool
+    /// The most bytes that a member may say of itself.
+    package var dataBytes: Int32
 
-    package init(answers: Bool = false, announces: Bool = false, announcesToAll: Bool = false) {
+    package init(answers: Bool = false, announces: Bool = false, announcesToAll: Bool = false, dataBytes: Int = 0) {
         self.answers = answers
         self.announces = announces
         self.announcesToAll = announcesToAll
+        self.dataBytes = Int32(clamping: dataBytes)
     }
 
     var hasMembers: Bool { answers || announces }

@@ -13,6 +13,9 @@ struct NamespaceRules {
     var heartbeat: Heartbeat?
     var isDeflated = false
     var isAudited = false
+    var isKeyed = false
+    var reportsMembers = false
+    var countsDeliveries = false
     var presence = PresenceRules()
 
     init() {}
@@ -32,6 +35,9 @@ struct NamespaceRules {
         heartbeat = namespace.heartbeat
         isDeflated = namespace.compression
         isAudited = namespace.isAudited
+        isKeyed = namespace.table != nil
+        reportsMembers = namespace.reportsMembers
+        countsDeliveries = namespace.countsDeliveries
         presence = namespace.presence
     }
 }
@@ -43,10 +49,13 @@ struct NamespaceIndex {
     private let rules: ContiguousArray<NamespaceRules>
     /// Apart from `rules`, which each publish copies.
     private let redeliveries: [RedeliveryRules?]
+    private let tables: [TableRules?]
     /// The row where the search begins for each first byte. It skips longer prefixes that begin with another byte.
     private let first: ContiguousArray<Int32>
     /// True if the rooms of some namespace have members.
     let haveMembers: Bool
+    /// True if some namespace coalesces changes.
+    let coalesceAny: Bool
 
     /// - Parameter knowsUsers: clients have tokens that say who they are.
     init(_ namespaces: [GatewayNamespace], knowsUsers: Bool = false) {
@@ -56,6 +65,8 @@ struct NamespaceIndex {
         haveMembers = sorted.contains { $0.presence.hasMembers }
         rules = ContiguousArray(sorted.map { NamespaceRules($0, knowsUsers: knowsUsers) })
         redeliveries = sorted.map(\.redelivery)
+        tables = sorted.map(\.table)
+        coalesceAny = tables.contains { $0?.coalesces == true }
         first = ContiguousArray(
             (0..<256).map { byte in
                 Int32(sorted.firstIndex { $0.prefix.first.map { Int($0) == byte } ?? true } ?? sorted.count - 1)
@@ -69,6 +80,8 @@ struct NamespaceIndex {
 
     subscript(row: Int32) -> NamespaceRules { rules[Int(row)] }
     func redelivery(_ row: Int32) -> RedeliveryRules? { redeliveries[Int(row)] }
+    func table(_ row: Int32) -> TableRules? { tables[Int(row)] }
+    func rate(_ row: Int32) -> RateLimit? { rules[Int(row)].rate }
 
     /// Returns the row of the namespace with the longest matching prefix.
     func row(of room: RoomName) -> Int32 {

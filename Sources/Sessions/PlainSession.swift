@@ -21,6 +21,7 @@ final class PlainSession: ClientSession {
 
     /// Joins the initial rooms of the session.
     func begin(room: [UInt8]) {
+        arrive()
         beginHeartbeat()
         let named = RoomName(room)
         // The client waits to hear that it is in the room that it has named, whoever else has named it.
@@ -133,12 +134,12 @@ final class PlainSession: ClientSession {
 
     private func join(_ name: RoomName, _ number: UInt64, isServerSide: Bool) {
         let failure: ClientError?
-        var takesOver = false
+        var (takesOver, stay) = (false, Membership.Stay.none)
         if let refusal = edge.readRefusal(of: name, by: identity) {
             failure = refusal
         } else if let row = memberships.firstIndex(where: { $0.name == name }) {
             takesOver = memberships[row].isServerSide && !isServerSide
-            if takesOver { giveWay(row) }
+            if takesOver { stay = giveWay(row) }
             failure = takesOver ? nil : .alreadySubscribed
         } else if !isServerSide, clientSideRooms >= edge.configuration.roomsPerConnection {
             failure = RequestError.tooManySubscriptions.clientError
@@ -154,7 +155,9 @@ final class PlainSession: ClientSession {
         let patience: SubscribeOptions.Patience = number > Number.named ? .brief : .endless
         var options = SubscribeOptions(patience: patience)
         options.takesOver = takesOver
-        join(membership(name, for: number, isServerSide: isServerSide), options)
+        var membership = membership(name, for: number, isServerSide: isServerSide)
+        membership.stay = stay
+        join(membership, options)
     }
 
     override func joined(_ number: UInt64, _ name: RoomName, _ result: Result<Hubs.SubscribeResult, RequestError>) {
@@ -166,7 +169,7 @@ final class PlainSession: ClientSession {
             if !id.isEmpty { send { PlainEncoder.appendAcknowledge(id: id, to: &$0) } }
             deliver(success.publications[...], room: success.room)
         case .failure(let error):
-            memberships.removeAll { $0.name == name }
+            failed(toJoin: name)
             // Without its initial rooms, the session would miss their messages. The client has to reconnect, here or
             // elsewhere.
             guard number != Number.given else { return close(Disconnect(code: 1013, reason: "try again later")) }

@@ -31,19 +31,18 @@ struct PresencePushes {
     func isBehind(_ session: SessionID) -> Bool { debts[session] != nil }
 
     /// Returns complete WebSocket frames with many pushes each.
-    static func encode(_ events: [PresenceEvent], in room: RoomName, as format: ClientFormat) -> [[UInt8]] {
+    static func frames<Item>(
+        of items: [Item],
+        as format: ClientFormat,
+        _ append: (Item, inout [UInt8]) -> Void
+    ) -> [[UInt8]] {
         var frames: [[UInt8]] = []
-        var rest = events[...]
+        var rest = items[...]
         while !rest.isEmpty {
             var pushes: [UInt8] = []
-            while pushes.count < frameBytes, let event = rest.popFirst() {
+            while pushes.count < frameBytes, let item = rest.popFirst() {
                 if format == .json, !pushes.isEmpty { pushes.append(UInt8(ascii: "\n")) }
-                switch event {
-                case .joined(let member):
-                    PushEncoder.appendJoin(channel: room.bytes, ClientInfo(member), as: format, to: &pushes)
-                case .left(let member):
-                    PushEncoder.appendLeave(channel: room.bytes, ClientInfo(member), as: format, to: &pushes)
-                }
+                append(item, &pushes)
             }
             var frame: [UInt8] = []
             FrameWriter.append(format.opcode, lengthHint: pushes.count, to: &frame) { $0 += pushes }
@@ -98,5 +97,6 @@ struct PresencePushes {
 extension ClientInfo {
     init(_ member: PresenceMember) {
         self.init(user: member.user, client: member.client, connectionInfo: member.info, channelInfo: member.roomInfo)
+        if !member.data.isEmpty { data = Array(member.data) }
     }
 }

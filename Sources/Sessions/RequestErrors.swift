@@ -43,6 +43,7 @@ extension RequestError {
             ClientError(code: 107, message: "message too large: the limit is \(limit) bytes")
         case .refused(let outcome): outcome.clientError
         case .notStored: ClientError(code: 108, message: "the room keeps no history")
+        case .keyed: ClientError(code: 107, message: "the room is keyed: use map_publish, or a map subscription")
         case .noOrders:
             ClientError(
                 code: 108,
@@ -70,7 +71,13 @@ extension PublishOutcome {
                 message: "limit reached: \(Schedule.bytesMax >> 20) MiB of scheduled messages per partition; cancel "
                     + "some, or wait until they are published"
             )
-        case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed: .badRequest
+        case .tableFull:
+            ClientError(
+                code: 107,
+                message: "limit reached: max_keys of the room, or \(KeyedTable.bytesMax >> 20) MiB of tables per "
+                    + "partition; remove some keys"
+            )
+        case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed, .unmet: .badRequest
         }
     }
 
@@ -80,6 +87,8 @@ extension PublishOutcome {
         case .appended(let position): (position.epoch == 0 ? nil : position, false)
         case .duplicate(let position): (position, true)
         case .duplicateUnknownOffset: (nil, true)
+        // A client has removed a key that was not there.
+        case .unmet: (nil, false)
         default: nil
         }
     }

@@ -13,6 +13,7 @@ struct RoomRecord {
     var priority: RoomPriority
     /// Publications are compressed for clients that support it.
     var isDeflated: Bool
+    var countsDeliveries = false
 }
 
 /// The shard's rooms, indexed by the hub's dense numbers.
@@ -93,7 +94,7 @@ struct EncodedPublication {
     /// Converts a publication to the form in pushes and replies of the Centrifugo protocol.
     static func outgoing(_ publication: Publication, isStored: Bool, id: [UInt8]) -> OutgoingPublication {
         let body = EncodedPublication.decode(publication)
-        return OutgoingPublication(
+        var outgoing = OutgoingPublication(
             data: body.payload,
             form: body.isJSON ? .json : PayloadForm.classifyOpaque(body.payload),
             offset: isStored ? publication.offset : 0,
@@ -104,7 +105,12 @@ struct EncodedPublication {
                 ClientInfo(user: $0.user, client: $0.client, connectionInfo: $0.info, channelInfo: $0.roomInfo)
             }
         )
+        (outgoing.key, outgoing.isRemoval) = (body.key, body.isRemoval)
+        return outgoing
     }
+
+    /// The same for a row of a table, which needs no id.
+    static func row(_ publication: Publication) -> OutgoingPublication { outgoing(publication, isStored: true, id: []) }
 
     /// A body that cannot be decoded is delivered as opaque bytes rather than lost.
     private static func decode(_ publication: Publication) -> MessageBody {

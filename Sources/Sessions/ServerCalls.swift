@@ -115,11 +115,23 @@ struct ServerCalls {
             return .success(.broadcast(requests.map { _ in steps.removeFirst().mapError(\.error) }))
         case .batch(let calls, _):
             return .success(.batch(calls.map { outcome(of: $0, from: &steps).mapError(\.error) }))
+        case .report:
+            let (sessions, history) = (steps.removeFirst(), steps.removeFirst())
+            guard case .success(.sessions(_, let report)) = sessions else { return sessions }
+            // A room that keeps no history, or that has no owner at the moment, does not know its last offset.
+            guard case .success(.history(_, _, let offset)) = history else {
+                return .success(.report(report, published: nil))
+            }
+            return .success(.report(report, published: offset))
         default: return steps.removeFirst()
         }
     }
 
     private func outcome(of step: ServerCall, _ answer: Answer) -> Outcome {
+        if case .table(let call) = step, let result = TableResult(answer, to: call) {
+            return .success(.table(call.method, result))
+        }
+        if case .webhookRetry = step, case .published(.success) = answer { return .success(.webhookRetry) }
         switch answer {
         case .published(.success(.scheduled(let due))):
             guard case .publish(let request) = step else { return .failure(Failure(.internalError)) }
@@ -178,7 +190,15 @@ struct ServerCalls {
             if let refusal = edge.refusal(of: .publish, in: RoomName(channel), by: identity) { return Failure(refusal) }
             edge.broker.order(token, .cancel(RoomName(channel), id: Array(id)))
         case .sessions(let call): return ask(everyNode: call, by: identity, token)
-        case .broadcast, .batch: preconditionFailure("these consist of steps")
+        case .table(let call): return ask(call, by: identity, token)
+        case .webhookRetry(let name):
+            guard identity.isBackend else { return Failure(ServerCalls.needsKey) }
+            let room = RoomForwarder.letterRoom(of: name)
+            guard edge.configuration.letterRooms.contains(room) else {
+                return Failure(ClientError(code: 102, message: "no [[webhook]] has this name"))
+            }
+            edge.broker.publish(token, room: room, body: RoomForwarder.retry, producer: nil, idempotencyKey: [])
+        case .broadcast, .batch, .report: preconditionFailure("these consist of steps")
         }
         return nil
     }
@@ -188,6 +208,11 @@ struct ServerCalls {
 
     private func ask(everyNode call: SessionCall, by identity: Identity, _ token: RequestToken) -> Failure? {
         guard identity.isBackend else { return Failure(ServerCalls.needsKey) }
+        if case .report(let room) = call.action,
+            !edge.namespaces[edge.namespaces.row(of: RoomName(room))].countsDeliveries
+        {
+            return Failure(ClientError(code: 108, message: "the room has no report: its namespace needs report = true"))
+        }
         guard let finder = edge.finder else {
             return Failure(ClientError(code: 108, message: "in Redis mode, a node does not reach the others' clients"))
         }
@@ -196,6 +221,55 @@ struct ServerCalls {
             edge.publisher(token.session)?.take(.sessions(result), to: token.command)
             edge.finishInput()
         }
+        return nil
+    }
+
+    private mutating func ask(_ call: TableCall, by identity: Identity, _ token: RequestToken) -> Failure? {
+        let room = RoomName(call.channel)
+        guard edge.isKeyed(room) else { return Failure(.notKeyed) }
+        let query: TableQuery
+        switch call.action {
+        case .change(let request, let mode): return change(request, mode, by: identity, token)
+        case .clear:
+            guard identity.isBackend else { return Failure(ServerCalls.needsKey) }
+            guard !edge.configuration.ownRooms.contains(room) else { return Failure(.permissionDenied) }
+            edge.audit(.publish, room, by: identity)
+            edge.broker.order(token, .clearTable(room))
+            return nil
+        case .read(let key, let limit): query = TableQuery(room: room, after: key, limit: limit)
+        case .readKey(let key): query = TableQuery(room: room, only: key)
+        case .count: query = TableQuery(room: room, limit: 0)
+        }
+        if let refusal = edge.readRefusal(of: room, by: identity) { return Failure(refusal) }
+        edge.audit(.read, room, by: identity)
+        edge.broker.table(token, query: query)
+        return nil
+    }
+
+    private mutating func change(
+        _ request: PublishRequest,
+        _ mode: TableCall.KeyMode,
+        by identity: Identity,
+        _ token: RequestToken
+    ) -> Failure? {
+        let room = RoomName(request.channel)
+        if let error = refusal(ofUnsupported: request.unsupported.map(\.description), room) { return Failure(error) }
+        let rules = edge.namespaces.table(edge.namespaces.row(of: room)) ?? TableRules()
+        // Otherwise, anybody could set the keys of others here.
+        guard identity.isBackend || rules.clientKey == .any else { return Failure(ServerCalls.needsKey) }
+        let discardsLetter = identity.isBackend && request.isRemoval && edge.configuration.letterRooms.contains(room)
+        if !discardsLetter,
+            let refusal = edge.publishRefusal(
+                of: room,
+                bytes: request.data.count,
+                isKeyed: true,
+                by: identity,
+                &allowance
+            )
+        {
+            return Failure(status: refusal.status, error: refusal.error)
+        }
+        edge.broker.change(token, request.change(mode, rules, from: nil))
         return nil
     }
 
@@ -261,6 +335,24 @@ extension ServerCalls.Failure {
             case ClientError.permissionDenied.code: .forbidden
             default: .badRequest
             }
+    }
+}
+
+extension TableResult {
+    /// Nil if the call has failed.
+    fileprivate init?(_ answer: ServerCalls.Answer, to call: TableCall) {
+        switch (answer, call.action) {
+        case (.published(.success(.appended(let at))), _): self = .changed(epoch: at.epoch, offset: at.offset)
+        case (.published(.success(.duplicate)), _): self = .suppressed("idempotency")
+        case (.published(.success(.unmet)), .change(_, let mode)):
+            self = .suppressed(mode == .ifNew ? "key_exists" : "key_not_found")
+        case (.published(.success(.removed(let count))), _): self = .count(count)
+        case (.channels(.success(.table(let page))), .count): self = .count(page.count)
+        case (.channels(.success(.table(let page))), _):
+            let rows = page.publications.map(EncodedPublication.row)
+            self = .rows(rows, epoch: page.position.epoch, offset: page.position.offset, next: page.next)
+        default: return nil
+        }
     }
 }
 

@@ -6,7 +6,7 @@ extension SubscribeOptions {
     /// Takes the start position from a subscribe request.
     init(_ request: SubscribeRequest) {
         self.init()
-        guard request.recover else { return }
+        guard request.recover || request.map.kind == .keys else { return }
         switch request.position.epoch {
         case .epoch(let epoch): recover = Position(epoch: epoch, offset: request.position.offset)
         case .foreign: recover = Position(epoch: .max, offset: request.position.offset)

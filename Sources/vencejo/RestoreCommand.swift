@@ -222,13 +222,20 @@ struct RestoreCommand: AsyncParsableCommand {
     ) async throws {
         let began = MonotonicClock.now()
         let glob = Glob(Array(pattern.utf8))
-        let names = node.report.stock.rooms.filter { !$0.name.isHidden && glob.matches($0.name.bytes) }
+        let all = node.report.stock.rooms.filter { !$0.name.isHidden && glob.matches($0.name.bytes) }.map {
+            "\($0.name)"
+        }
+        // Their histories are only the latest changes, which would undo newer ones and leave out older keys.
+        let (names, keyed) = (all.filter { !configuration.isKeyed($0) }, all.filter(configuration.isKeyed))
+        if let first = keyed.first {
+            Output.error("vencejo: \(keyed.count) keyed rooms, such as \(first), only come back with a whole cluster")
+        }
         var settings = ClientSettings()
         settings.token = token
         let target = try await VencejoClient.connect(configuration.gatewayURLs, settings: settings)
         let source = try await node.connect()
         let restore = RoomRestore(backup: node.report.id, source: source, target: target)
-        let outcome = try await restore.run(names.map { "\($0.name)" })
+        let outcome = try await restore.run(names)
         await source.close()
         await target.close()
         let took = MonotonicClock.now() - began

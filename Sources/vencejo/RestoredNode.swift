@@ -135,6 +135,8 @@ struct RestoredNode: Sendable {
         own.nodes = [node]
         (own.auth, own.tls, own.admin, own.mesh) = (.init(), .init(), .init(), .init())
         (own.roles, own.log.minFreeDisk) = ([], 0)
+        // Nobody outside must hear of this node, or get the backup's messages once more.
+        (own.webhooks, own.lifecycle.stream) = ([], "")
         let secret = try SecureRandom.bytes(count: 32).map { String($0, radix: 16) }.joined()
         (own.auth.tokenSecret, own.resp.password, own.admin.password) = (Secret(secret), Secret(secret), Secret(secret))
         for index in own.namespaces.indices {

@@ -187,6 +187,24 @@ import Testing
         #expect(cluster.events.contains { if case .clockRight = $0.1 { $0.0 == NodeID(2) } else { false } })
     }
 
+    @Test("a lock that is taken at the end of a stall lives as long as any other")
+    func stall() throws {
+        let cluster = try MiniCluster(partitions: 2) { $0.keyPartitions = 1 }
+        cluster.run(milliseconds: 2000)
+        try make(1, ownKeysOf: cluster)
+        let client = MiniClient(cluster, on: 1)
+        cluster.hold(1)
+        for _ in 0..<2 {
+            _ = client.execute("INCR waiting")
+            cluster.run(milliseconds: 50)
+        }
+        _ = client.execute("SET lock x PX 1000")
+        cluster.settle()
+        cluster.release()
+        let left = Int(ask(cluster, "PTTL lock").dropFirst()) ?? 0
+        #expect((980...1000).contains(left), "\(left)")
+    }
+
     @Test("a log that an older owner left an hour ahead goes on: a lock lives no longer than four thirds of its time")
     func logAhead() throws {
         let cluster = try MiniCluster(partitions: 2) { $0.keyPartitions = 1 }

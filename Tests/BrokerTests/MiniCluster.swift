@@ -613,7 +613,7 @@ final class MiniClient {
                 case .resubscribe(let session, let room):
                     mine.first { $0.session == session }?.resubscribed.append(room.description)
                 // See `PresenceScene`.
-                case .presenceChanged, .presenceAnswered: break
+                case .presenceChanged, .presenceAnswered, .roster: break
                 }
             }
         }

@@ -91,6 +91,8 @@ final class PresenceScene {
             visitor.greeted.remove(member.name)
             visitor.events.append("-" + member.name)
             visitor.picture?.remove(member.name)
+        case .updated(let member):
+            visitor.events.append("=" + member.name + String(decoding: member.data, as: UTF8.self))
         }
     }
 

@@ -122,7 +122,9 @@ enum SampleFile {
             var found = false
             var commented = false
             for line in lines {
-                if line.hasPrefix("[") {
+                if line.hasPrefix("# [[") {
+                    current = line.filter { !"#[] ".contains($0) }
+                } else if line.hasPrefix("[") {
                     let name = line.prefix { $0 != "#" }.filter { !"[] ".contains($0) }
                     current = String(name.split(separator: ".")[0])
                     commented = section == "heartbeat"

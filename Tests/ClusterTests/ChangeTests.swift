@@ -122,7 +122,11 @@ extension RealProcesses {
         func deleted() async throws {
             try await ProcessCluster.run { cluster in
                 try await cluster.startAndAwaitReady()
-                try FileManager.default.removeItem(atPath: cluster.nodes[2].data)
+                // The node may write a file into a directory that has just been emptied.
+                let data = cluster.nodes[2].data
+                try #require(
+                    try await eventually(within: 10) { (try? FileManager.default.removeItem(atPath: data)) != nil }
+                )
                 let exit = await cluster.child(2)?.wait()
                 #expect(exit == .code(70))
                 #expect(cluster.log(2).contains { $0.contains("was deleted or unmounted") && $0.contains("restore") })

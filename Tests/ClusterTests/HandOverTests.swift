@@ -24,6 +24,7 @@ import Testing
         "NodeSetup": ["cluster.threads", "cluster.io_uring", "cluster.busy_polling"],
         "NodeDoors": ["gateway.listen_backlog", "gateway.rpc_url"],
         "ShimListeners": ["resp.cluster_redirects"],
+        "ShardForwarders": ["lifecycle.stream", "lifecycle.stream_length", "auth.webhook_secret"],
         "NodeStorage, DiskWatch": ["log.sync", "log.min_free_disk"],
         "ClientTokens": ["secret", "keys", "audience", "issuer", "roles"].map { "auth.token_\($0)" },
         "BackendAuthority": ["auth.connect_headers", "auth.emulated_headers"],
@@ -37,8 +38,9 @@ import Testing
     private static let base: ClusterConfiguration = {
         var configuration = ClusterConfiguration()
         configuration.nodes = [ClusterConfiguration.Node()]
-        // Two other settings have no effect without it.
+        // Other settings have no effect without these.
         configuration.namespaces[0].ackTimeout = .seconds(7)
+        configuration.namespaces[0].isKeyed = true
         return configuration
     }()
 

@@ -131,7 +131,7 @@ extension RealProcesses {
 
 extension ProcessCluster {
     /// A new cluster is ready a moment before all its nodes know that they have the same program.
-    fileprivate func awaitNewestLevel() async throws {
+    func awaitNewestLevel() async throws {
         for index in nodes.indices {
             try #require(try await eventually(within: 30) { try await status(index).featureLevel ?? 0 >= 3 })
         }

@@ -42,6 +42,11 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     var queries: [PresenceQuery] = []
     var orders: [RoomOrder] = []
     var nextPage: Result<PresencePage, PresenceError>?
+    private var acknowledged: UInt64 = 0
+    private var tables: [RoomName: KeyedTable] = [:]
+    private(set) var terms: [TableTerms] = []
+    private(set) var visits: [VisitChange] = []
+    private(set) var rosters: [UInt64: RoomName] = [:]
 
     var openSessions: Int { isOpen.count { $0 } }
 
@@ -207,10 +212,12 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         )
     }
 
-    func acknowledge(_ session: SessionID, room: RoomName, position: Position) throws(RequestError) {
+    func acknowledge(_ session: SessionID, room: RoomName, position: Position) throws(RequestError) -> UInt64 {
         let index = index(of: room)
         guard rooms[index].live.contains(session.slot) else { throw .notSubscribed }
         guard position.epoch == rooms[index].epoch else { throw .badPosition }
+        defer { acknowledged = max(acknowledged, position.offset) }
+        return position.offset - min(position.offset, acknowledged)
     }
 
     func enter(_ session: SessionID, room: RoomName, as member: PresenceMember, watches: Bool) {
@@ -221,6 +228,40 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     func announce(_ events: [PresenceEvent], in room: String) {
         let watchers = members.filter { $0.room == RoomName(room) && $0.watches }.map(\.session)
         directives.append(.presenceChanged(RoomName(room), events, for: watchers))
+        for (serial, name) in rosters where name == RoomName(room) { directives.append(.roster(serial, events)) }
+    }
+
+    func describe(_ session: SessionID, room: RoomName, by data: ArraySlice<UInt8>) -> Bool {
+        guard let row = members.firstIndex(where: { $0.session == session && $0.room == room }) else { return false }
+        members[row].member = members[row].member.with(data: data)
+        announce([.updated(members[row].member)], in: room.description)
+        return true
+    }
+
+    func followRoster(of room: RoomName) -> UInt64 {
+        let serial = (rosters.keys.max() ?? 0) + 1
+        rosters[serial] = room.compacted()
+        directives.append(.roster(serial, members.filter { $0.room == room }.map { .joined($0.member) }))
+        return serial
+    }
+
+    func unfollowRoster(_ serial: UInt64) { rosters[serial] = nil }
+    func report(_ visit: VisitChange, in room: RoomName) { visits.append(visit) }
+
+    /// The terms are noted, and always hold.
+    func change(_ token: RequestToken, _ command: PublishCommand) {
+        terms.append(command.terms ?? TableTerms())
+        let position = append(command.room, command.body)
+        let publication = Publication(offset: position.offset, timestamp: 0, body: command.body)
+        tables[command.room, default: KeyedTable()].apply(publication)
+        directives.append(.published(token, .success(.appended(position))))
+    }
+
+    func table(_ token: RequestToken, query: TableQuery) {
+        let room = rooms[index(of: query.room)]
+        let position = Position(epoch: room.epoch, offset: UInt64(room.log.count))
+        let page = TablePage(query, of: tables[query.room] ?? KeyedTable(), position, at: 0)
+        directives.append(.channels(token, .success(.table(page))))
     }
 
     func order(_ token: RequestToken, _ order: RoomOrder) {

@@ -60,6 +60,16 @@ struct Partition {
         }
     }
 
+    /// Sends a command as a relay does, and returns its outcome.
+    mutating func send(_ command: [UInt8]) throws -> PublishOutcome? {
+        let number = sequence
+        sequence += 1
+        try entry {
+            $0.publish(relay: RelayID(rawValue: 1), sequence: number, acknowledgedBelow: number, command: command[...])
+        }
+        if case .published(_, _, _, let outcome, _)? = effects.last { return outcome } else { return nil }
+    }
+
     /// All retained messages of a room from `offset` on, from memory or out of the log.
     func read(_ room: String, from offset: UInt64, limit: Int = 10_000) throws -> [(UInt64, String)] {
         switch state.read(RoomName(room), from: offset, limit: limit, maxBytes: .max) {

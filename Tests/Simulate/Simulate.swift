@@ -42,6 +42,9 @@ struct Simulate: ParsableCommand {
     @Flag(help: "Add a backend that schedules and cancels messages.")
     var schedule = false
 
+    @Flag(help: "Add a keyed room, a lifecycle room, a mirror of the keys, and dead letters.")
+    var tables = false
+
     @Flag(help: "Go on after a failure.")
     var keepGoing = false
 
@@ -52,8 +55,10 @@ struct Simulate: ParsableCommand {
     var twice = false
 
     func validate() throws {
-        if presence || schedule || restoreMajority, liveness {
-            throw ValidationError("--presence, --schedule and --restore-majority need runs in which all faults end")
+        if presence || schedule || tables || restoreMajority, liveness {
+            throw ValidationError(
+                "--presence, --schedule, --tables and --restore-majority need runs in which all faults end"
+            )
         }
         if let plant, PlantedBug(rawValue: plant) == nil { throw ValidationError("no such bug: \(plant)") }
     }
@@ -67,6 +72,7 @@ struct Simulate: ParsableCommand {
             restoresMajority: restoreMajority,
             hasPresence: presence,
             hasSchedule: schedule,
+            hasTables: tables,
             isTraced: trace
         )
         if let seed {

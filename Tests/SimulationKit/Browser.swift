@@ -17,6 +17,8 @@ final class Browser: Client, StreamClient {
     }
 
     let room: RoomName
+    /// It is a consumer that never acknowledges, and stays away in the end.
+    let isStuck: Bool
     private let roomNumber: UInt32
     private var phase = Phase.away
     private var stream: SimulatedStream?
@@ -32,8 +34,9 @@ final class Browser: Client, StreamClient {
     private var isStopped = false
     private var slowUntil = Instant.zero
 
-    init(_ simulation: Simulation, room: String) {
+    init(_ simulation: Simulation, room: String, isStuck: Bool = false) {
         self.room = RoomName(room)
+        self.isStuck = isStuck
         roomNumber = simulation.history.rooms.number(of: room)
         super.init(simulation)
     }
@@ -48,6 +51,7 @@ final class Browser: Client, StreamClient {
     }
 
     private func step() {
+        guard !isStuck || !isStopped else { return leave() }
         if phase == .away {
             dial()
         } else if !isStopped, simulation.swarm.operations.contains(.resubscribe), chance.chance(1, in: 20) {
@@ -186,6 +190,7 @@ final class Browser: Client, StreamClient {
             subscribe()
         case .reply(_, .success(let reply)): if phase == .subscribing { subscribed(reply) }
         case .reply(_, .failure): leave()
+        case .push where isStuck: break
         case .push(_, .publication(let publication)): take(publication)
         case .push(_, .gap(let from, let to, _)):
             simulation.sometimes.note(.gapSent)
@@ -203,12 +208,14 @@ final class Browser: Client, StreamClient {
 
     private func subscribe() {
         gap = nil
+        guard !isStuck else { return say(#"{"id":2,"subscribe":{"channel":"\#(room)","ack":{"cursor":"stuck"}}}"#) }
         let position = last.map { #","recover":true,"offset":\#($0),"epoch":"\#(String(epoch, radix: 16))""# } ?? ""
         say(#"{"id":2,"subscribe":{"channel":"\#(room)"\#(position)}}"#)
     }
 
     private func subscribed(_ reply: ServerMessage.Reply) {
         phase = .subscribed
+        guard !isStuck else { return }
         let start = reply.publications.first.map { $0.offset - 1 } ?? reply.offset
         let told = reply.epoch ?? 0
         if let last, gap == nil, !mayEnd {

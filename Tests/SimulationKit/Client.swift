@@ -206,7 +206,8 @@ extension Simulation {
             trace.note(40, now.nanoseconds, UInt64(events.count))
             for session in sessions { (client(session, shard, node) as? Visitor)?.take(events) }
         case .presenceAnswered(let token, let result): (client(token.session, shard, node) as? Visitor)?.take(result)
-        case .received, .keysChanged, .patternSubscribed, .patternMessage, .channels: break
+        case .channels(let token, let result): (client(token.session, shard, node) as? TableUser)?.take(result)
+        case .received, .keysChanged, .patternSubscribed, .patternMessage, .roster: break
         }
     }
 

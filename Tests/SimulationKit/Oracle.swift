@@ -60,6 +60,7 @@ final class Oracle {
     /// How often each partition changed its owner.
     var ownerChanges: [Int]
     var acknowledged = 0
+    var tables = TableCheck()
     /// A majority has gone back in time, so terms and indices may be used again. Only the history is checked then.
     var isRetired = false
 
@@ -334,6 +335,8 @@ final class Oracle {
         case .released(let room, let epoch, let publication):
             note(publication, in: room, epoch, group, simulation: simulation)
             simulation.planner?.released(messageNumber(publication.body))
+        case .changed(let room, let epoch, let publication):
+            if let publication { note(publication, in: room, epoch, group, simulation: simulation) }
         case .roomsEnded(let count): simulation.sometimes.note(.roomEnded, count)
         case .moved: simulation.sometimes.note(.moved)
         case .published, .cursorsMoved: break
@@ -353,6 +356,7 @@ final class Oracle {
         if Int(publication.offset) != count + 1 {
             simulation.fail("\(name): offset \(publication.offset) follows \(count)")
         }
+        if let mistake = tables.take(publication, in: name) { simulation.fail("\(name): \(mistake)") }
         references[group].messages[place, default: []].append(messageNumber(publication.body))
         if let before = references[group].epochs.updateValue(epoch, forKey: name), before != epoch,
             !simulation.swarm.mayEnd(name.description)

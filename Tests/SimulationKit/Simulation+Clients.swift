@@ -47,6 +47,10 @@ extension Simulation {
             for number in 0..<8 { clients.append(Visitor(self, room: rooms[number % 2])) }
         }
         if options.hasSchedule { clients.append(Planner(self)) }
+        if options.hasTables {
+            for _ in 0..<3 { clients.append(TableUser(self)) }
+            clients.append(Browser(self, room: stored[0], isStuck: true))
+        }
         for client in clients {
             after(clientChance.microseconds(0...50_000)) { client.begin() }
         }

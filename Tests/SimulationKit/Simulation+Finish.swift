@@ -49,6 +49,7 @@ extension Simulation {
         }
         if options.hasPresence, !wait(.seconds(7), "presence is exact", { presenceIsExact }) { return }
         if let planner, !wait(.seconds(20), "scheduled messages are published", { planner.isServed }) { return }
+        if options.hasTables, !awaitTables() { return }
         if options.changesLog, !changeLog() { return }
         if options.restoresMajority, !turnMajorityBack() { return }
         readBack()
@@ -108,7 +109,7 @@ extension Simulation {
     /// Every subscriber has what its room has.
     var subscribersAreLevel: Bool {
         clients.allSatisfy { client in
-            if let browser = client as? Browser {
+            if let browser = client as? Browser, !browser.isStuck {
                 return browser.isSubscribed && browser.last ?? 0 >= head(of: browser.room)
             }
             guard let subscriber = client as? Subscriber, subscriber.isStored else { return true }

@@ -69,6 +69,7 @@ extension Simulation {
             var settings = swarm.broker
             settings.node = node.id
             settings.hub.shard = shard
+            if options.hasTables { TableCheck.configure(&settings) }
             settings.seed = SplitMix64.mix(seed &+ UInt64(node.index) << 40 &+ UInt64(node.life) << 8 &+ UInt64(shard))
             if node.isSpare {
                 settings.nodes = [ClusterNode(id: node.id, name: "n\(node.id)")]
@@ -126,6 +127,7 @@ extension Simulation {
         configuration.pingTimeout = .seconds(2)
         configuration.slowTimeout = .seconds(2)
         configuration.closeTimeout = .milliseconds(200)
+        if options.hasTables { TableCheck.configure(&configuration) }
         let actions = RESPActions(
             save: { _, done in done(.done) },
             process: { ProcessFigures() },

@@ -36,6 +36,9 @@ package struct SimulationOptions: Sendable {
     package var hasPresence = false
     /// A backend schedules and cancels messages, each of which must be published once or never. Not for liveness runs.
     package var hasSchedule = false
+    /// Clients change and follow a keyed room, and nodes keep a lifecycle room, a mirror of the keys, and the dead
+    /// letters of a consumer that never acknowledges. Not for liveness runs.
+    package var hasTables = false
     /// Keep every event as a line of text.
     package var isTraced = false
     /// The length of the part with faults, in virtual time; nil to draw it.
@@ -49,10 +52,12 @@ package struct SimulationOptions: Sendable {
         restoresMajority: Bool = false,
         hasPresence: Bool = false,
         hasSchedule: Bool = false,
+        hasTables: Bool = false,
         isTraced: Bool = false
     ) {
         self.hasPresence = hasPresence
         self.hasSchedule = hasSchedule
+        self.hasTables = hasTables
         self.changesLog = changesLog
         self.restoresDisks = restoresDisks
         self.restoresMajority = restoresMajority
@@ -70,6 +75,7 @@ package struct SimulationOptions: Sendable {
         if restoresMajority { command += " --restore-majority" }
         if hasPresence { command += " --presence" }
         if hasSchedule { command += " --schedule" }
+        if hasTables { command += " --tables" }
         if let planted { command += " --plant \(planted.rawValue)" }
         return command
     }

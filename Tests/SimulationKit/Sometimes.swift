@@ -74,6 +74,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case lossToldLater = "a node learned from another one that its disk went back, and ended"
     case lossReported = "a majority went back in time, and what was lost was reported"
     case lossAverted = "a majority went back in time, and the others had everything"
+    case deadLetter = "a message became a dead letter"
     case caughtUp = "a node whose disk went back in time caught up"
     case copyRefused = "a process on a copied disk was refused"
     case copyTookOver = "a process on a copied disk took the place of its original"

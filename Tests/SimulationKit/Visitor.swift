@@ -71,6 +71,7 @@ final class Visitor: Client {
             case .left(let member):
                 greeted.remove(Array(member.client))
                 picture?.remove(Array(member.client))
+            case .updated: simulation.fail("visitor \(number) is told of data that nobody has set")
             }
         }
     }

@@ -42,10 +42,10 @@ struct SimulationTests {
         guard seeds.count >= 200 else { return }
         // The runs must have met what they are there for.
         #expect(acknowledged > 100 * seeds.count)
-        // These belong to `changedLog`, `restoredDisks` and `restoredMajority`.
+        // These belong to `changedLog`, `restoredDisks`, `restoredMajority` and `tables`.
         let elsewhere: [Sometimes] = [
             .changedLogReplaced, .turnedBack, .caughtUp, .copyRefused, .copyTookOver, .severalTurnedBack,
-            .lossToldAtStart, .lossToldLater, .lossReported, .lossAverted,
+            .lossToldAtStart, .lossToldLater, .lossReported, .lossAverted, .deadLetter,
         ]
         for event in seen.missing where !elsewhere.contains(event) {
             Issue.record("never in \(seeds.count) seeds: \(event.rawValue)")
@@ -113,6 +113,19 @@ struct SimulationTests {
         for result in await SimulationTests.run(SimulationTests.seeds(6, thorough: 20), options) {
             #expect(result.isGood, "\(result.report)")
         }
+    }
+
+    @Test("after faults, tables are what the log says, every visit has ended once, and no dead letter is there twice")
+    func tables() async {
+        var seen = SometimesCounts()
+        for result in await SimulationTests.run(
+            SimulationTests.seeds(4, thorough: 30),
+            SimulationOptions(hasTables: true)
+        ) {
+            #expect(result.isGood, "\(result.report)")
+            seen.merge(result.sometimes)
+        }
+        #expect(seen[.deadLetter] > 0)
     }
 
     @Test("a bug that is planted is found", .thorough, arguments: PlantedBug.allCases)

@@ -1,0 +1,65 @@
+import Hubs
+import Primitives
+import Rooms
+
+/// Decides what an owner itself changes in its partition's tables: it removes expired keys, reports the clients of lost
+/// nodes, and keeps mirrors up to date. One is made for each ownership.
+///
+/// All three compare with the tables as they are applied here. They therefore take a step only when the changes of the
+/// last one are applied, which also keeps them from filling the log faster than it commits.
+final class TableKeeper {
+    private static let expiriesPerStep = 2048
+
+    private let context: ShardContext
+    private var sweep: LifecycleSweep?
+    private let mirrors: [KeyMirror]
+    private var underWay = 0
+
+    init(_ partition: PartitionID, _ context: ShardContext) {
+        self.context = context
+        let settings = context.settings
+        func isHere(_ room: RoomName) -> Bool { settings.hub.map.partition(of: room) == partition }
+        sweep = settings.lifecycleRoom.flatMap { isHere($0) ? LifecycleSweep(room: $0) : nil }
+        mirrors = settings.mirrors.filter { isHere($0.room) }.map { KeyMirror($0, context) }
+        if !mirrors.isEmpty { context.setMirrors(context.mirrors + mirrors) }
+    }
+
+    /// The ownership has ended.
+    func end() {
+        guard !mirrors.isEmpty else { return }
+        context.setMirrors(context.mirrors.filter { active in !mirrors.contains { $0 === active } })
+    }
+
+    /// A change has been applied.
+    func applied(to room: RoomName, isRefused: Bool) {
+        underWay = max(0, underWay - 1)
+        if isRefused { mirrors.first { $0.room == room }?.wasRefused() }
+    }
+
+    func next(_ state: inout PartitionState, at time: Timestamp) -> [PublishCommand] {
+        guard underWay == 0 else { return [] }
+        var commands: [PublishCommand] = []
+        if let due = state.nextKeyExpiry, due <= time {
+            commands = state.expiredKeys(at: time, limit: TableKeeper.expiriesPerStep)
+        }
+        if let room = sweep?.events.room {
+            commands += sweep?.next(in: state.table(of: room), at: context.now, isGone: context.isLongSilent) ?? []
+        }
+        for mirror in mirrors { commands += mirror.next(in: state.table(of: mirror.room)) }
+        underWay = commands.count
+        return commands
+    }
+}
+
+extension ShardContext {
+    /// Key partitions report their changes to this shard while it has mirrors.
+    fileprivate func setMirrors(_ active: [KeyMirror]) {
+        defer { mirrors = active }
+        guard active.isEmpty != mirrors.isEmpty else { return }
+        for number in settings.partitions..<settings.allPartitions {
+            let partition = PartitionID(UInt32(number))
+            let message = ShardMessage.mirrorKeys(shard: settings.shard, partition, isOn: !active.isEmpty)
+            post(message, to: settings.hub.map.shard(of: partition))
+        }
+    }
+}

@@ -1,0 +1,116 @@
+import Primitives
+
+/// A call of the server API about a keyed room, with the names and fields of Centrifugo's map calls.
+package struct TableCall: Equatable, Sendable {
+    package enum Action: Equatable, Sendable {
+        /// Sets or removes the request's key. Its time to live is that of the key.
+        case change(PublishRequest, KeyMode)
+        case read(after: [UInt8], limit: Int)
+        case readKey([UInt8])
+        case count
+        case clear
+    }
+
+    package enum KeyMode: String, Sendable {
+        case any = ""
+        case ifNew = "if_new"
+        case ifExists = "if_exists"
+    }
+
+    package let method: ServerMethod
+    package let channel: ArraySlice<UInt8>
+    package let action: Action
+}
+
+extension TableCall {
+    private static let keyForm = "a text of 1 to \(PublishRequest.keyLimit) bytes"
+
+    init(_ method: ServerMethod, _ body: ArraySlice<UInt8>, _ limits: ClientProtocolLimits) throws(BodyRefusal) {
+        self.method = method
+        switch method {
+        case .mapPublish, .mapRemove:
+            let (request, mode) = try TableCall.readChange(body, limits, isRemoval: method == .mapRemove)
+            (channel, action) = (request.channel, .change(request, mode))
+        case .mapReadState:
+            var page = MapRequest()
+            var key: [UInt8] = []
+            let fields = [
+                ("limit", "a whole number"), ("cursor", "the cursor in the former page's result"), ("key", "a text"),
+            ]
+            channel = try ServerAPI.readRoom(body, limits, fields) { (name, reader) throws(JSONError) in
+                switch name {
+                case "limit": page.limit = Int32(clamping: try reader.signed() ?? 0)
+                case "cursor": if !page.set(cursor: try reader.text()) { reader.isBad = true }
+                default: key = Array(try reader.text(limit: 2048))
+                }
+            }
+            let limit = page.limit > 0 ? Int(page.limit) : .max
+            action = key.isEmpty ? .read(after: page.after, limit: limit) : .readKey(key)
+        default:
+            channel = try ServerAPI.readRoom(body, limits, []) { _, _ in }
+            action = method == .mapClear ? .clear : .count
+        }
+    }
+
+    private static func readChange(
+        _ body: ArraySlice<UInt8>,
+        _ limits: ClientProtocolLimits,
+        isRemoval: Bool
+    ) throws(BodyRefusal) -> (PublishRequest, KeyMode) {
+        var request = PublishRequest()
+        var mode = KeyMode.any
+        var payloads = 0
+        var fields = [("key", keyForm), ("idempotency_key", "a text of at most 255 bytes")]
+        if !isRemoval {
+            fields += [
+                ("data", "JSON with at most 64 levels"), ("b64data", "a text in base64, with padding"),
+                ("key_mode", #""if_new" or "if_exists""#), ("ttl_ms", "a whole number of milliseconds, such as 5000"),
+                ("tags", "an object whose values are texts"), ("delta", "true or false"), ("version", "a whole number"),
+                ("version_epoch", "a text"),
+            ]
+        }
+        let channel = try ServerAPI.readRoom(body, limits, fields) { (name, reader) throws(JSONError) in
+            switch name {
+            case "key": request.key = Array(try reader.text(limit: PublishRequest.keyLimit))
+            case "key_mode":
+                let text = String(decoding: try reader.text(), as: UTF8.self)
+                if let known = KeyMode(rawValue: text) { mode = known } else { reader.isBad = true }
+            // It concerns how the message is sent to subscribers, not what it is.
+            case "delta": _ = try reader.boolean()
+            default: if try request.member(name, &reader, limits) { payloads += 1 }
+            }
+        }
+        (request.channel, request.isRemoval) = (channel, isRemoval)
+        guard request.key?.isEmpty == false else { throw BodyRefusal(isJSON: true, message: "key must be \(keyForm)") }
+        guard isRemoval || payloads == 1 else {
+            throw BodyRefusal(isJSON: true, message: "the key's value must be in either data or b64data")
+        }
+        return (request, mode)
+    }
+}
+
+/// The result of a `TableCall`.
+package enum TableResult: Sendable {
+    case changed(epoch: UInt64, offset: UInt64)
+    /// Nothing was published, for this reason.
+    case suppressed(StaticString)
+    /// `epoch` and `offset` are the room's last position, and `next` is nil on the last page.
+    case rows([OutgoingPublication], epoch: UInt64, offset: UInt64, next: [UInt8]?)
+    /// How many keys there are, or were before they were cleared.
+    case count(UInt64)
+
+    func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+        switch self {
+        case .changed(let epoch, let offset):
+            ReplyEncoder.writeOutcome(epoch: epoch, offset: offset, isDuplicate: false, &fields, &out)
+        case .suppressed(let reason):
+            fields.boolean("suppressed", 0, true, &out)
+            fields.text("suppress_reason", 0, reason.description, &out)
+        case .rows(let rows, let epoch, let offset, let next):
+            fields.list("entries", 0, rows, &out) { $0.write(&$1, &$2) }
+            ReplyEncoder.writeOutcome(epoch: epoch, offset: offset, isDuplicate: false, &fields, &out)
+            if let next { fields.text("cursor", 0, Base64.url.encode(next)[...], &out) }
+        case .count(let count): fields.number("num_keys", 0, count, &out)
+        }
+    }
+}

@@ -1,0 +1,123 @@
+import Broker
+import ClusterConfiguration
+import EventLoops
+import Gateway
+import Hubs
+import Keys
+import Logging
+import Primitives
+import RESP
+import Rooms
+import Sessions
+import WebSocket
+
+/// The webhooks and the lifecycle stream whose rooms belong to one shard. Confined to the shard's loop.
+final class ShardForwarders {
+    private let broker: Broker
+    private var forwarders: [RoomForwarder] = []
+    private var stream: StreamReceiver?
+
+    /// Returns nil if the shard has none.
+    init?(_ configuration: ClusterConfiguration, _ broker: Broker, _ gateway: GatewayShard, _ logger: Logger) {
+        self.broker = broker
+        func isHere(_ room: RoomName) -> Bool {
+            broker.settings.hub.map.shard(of: broker.partition(of: room)) == broker.settings.shard
+        }
+        func add(_ settings: RoomForwarder.Settings, _ receiver: any EventReceiver, as subject: String) {
+            var line = SeldomLine()
+            let forwarder = RoomForwarder(settings, gateway.edge, receiver) { reason in
+                guard let unwritten = line.take(at: MonotonicClock.now()) else { return }
+                logger.warning(
+                    "\(subject) has failed",
+                    metadata: ["reason": "\(reason)", "since_last": "\(unwritten)"]
+                )
+            }
+            forwarders.append(forwarder)
+        }
+        for hook in configuration.webhooks {
+            let room = RoomName(configuration.room(of: hook))
+            guard isHere(room), let url = HTTPURL(hook.url), let key = configuration.key(of: hook) else { continue }
+            do {
+                let receiver = try Webhook(name: hook.name, url, key: key, timeout: hook.timeout, on: gateway.loop)
+                let settings = RoomForwarder.Settings(
+                    name: hook.name,
+                    room: room,
+                    events: hook.events,
+                    attempts: hook.maxAttempts
+                )
+                add(settings, receiver, as: "webhook \(hook.name)")
+            } catch {
+                logger.error("webhook \(hook.name) is not sent from this node", metadata: ["reason": "\(error)"])
+            }
+        }
+        let lifecycle = configuration.lifecycle
+        if !lifecycle.stream.isEmpty, isHere(RoomName(lifecycle.room)) {
+            let receiver = StreamReceiver(lifecycle.stream, length: lifecycle.streamLength, broker, gateway.loop)
+            stream = receiver
+            // No webhook has a name with a blank.
+            add(.init(name: "lifecycle stream", room: RoomName(lifecycle.room)), receiver, as: "the lifecycle stream")
+        }
+        if forwarders.isEmpty { return nil }
+    }
+
+    func tick() {
+        for forwarder in forwarders {
+            forwarder.tick(isOwner: broker.hub.takesOrders && broker.owns(forwarder.settings.room))
+        }
+    }
+
+    func handle(_ directives: [EdgeDirective]) {
+        stream?.handle(directives)
+        for forwarder in forwarders { forwarder.handle(directives) }
+    }
+}
+
+/// Adds events to a stream of Redis clients. An entry's id is made of its message's time and offset, so the stream
+/// refuses an event that is sent again, and has each of them once.
+private final class StreamReceiver: EventReceiver {
+    private let key: [UInt8]
+    private let length: Int
+    private let broker: Broker
+    private let shard: Shard
+    private var waiting: [SessionID: (String?) -> Void] = [:]
+
+    init(_ key: String, length: Int, _ broker: Broker, _ shard: Shard) {
+        self.key = Array(key.utf8)
+        self.length = length
+        self.broker = broker
+        self.shard = shard
+    }
+
+    func send(_ events: [ForwardedEvent], _ done: @escaping (String?) -> Void) {
+        guard let session = broker.hub.openSession() else { return done("the node has no room for another session") }
+        waiting[session] = done
+        let commands = events.map { event in
+            let words = ["MAXLEN", "~", "\(length)", "\(event.timestamp)-\(event.offset)", "event"]
+            return (database: 0, arguments: [Array("XADD".utf8), key] + words.map { Array($0.utf8) } + [event.json])
+        }
+        var unit = KeyUnit(kind: .commands)
+        // If memory is short, a transaction is refused as a whole, and leaves no hole.
+        unit.items = [.transaction(watches: [], commands: commands)]
+        let partition = KeyShare.partition(ofSlot: HashSlot.slot(of: key), broker.keyPartitions)
+        let token = RequestToken(session: session, command: 0)
+        broker.execute(token, keyPartition: partition, unit: unit.encoded(), isReadOnly: false)
+        shard.setNeeds(.step)
+    }
+
+    func handle(_ directives: [EdgeDirective]) {
+        guard !waiting.isEmpty else { return }
+        for case .keys(let token, let result) in directives {
+            guard let done = waiting.removeValue(forKey: token.session) else { continue }
+            broker.hub.closeSession(token.session)
+            done(StreamReceiver.failure(in: result))
+        }
+    }
+
+    private static func failure(in result: Result<KeyOutcome, RequestError>) -> String? {
+        guard case .success(.replied(let bytes)) = result else { return "the keys take no writes: \(result)" }
+        var (parser, position) = (RESPReplyParser(), 0)
+        let reply = bytes.withUnsafeBytes { try? parser.next($0, from: &position) }
+        let errors = (reply?.elements ?? reply.map { [$0] } ?? []).compactMap(\.errorText)
+        return errors.first { !$0.hasPrefix("ERR The ID specified in XADD is equal or smaller") }
+    }
+}

@@ -1,0 +1,287 @@
+import Primitives
+
+/// The newest publication of each key of a room.
+///
+/// Rows are sorted by key, so a page goes on where the last one has ended, whatever has changed in between and
+/// whichever node answers. They lie one after the other in blocks of up to 2 KiB: a row takes about a dozen bytes
+/// besides its message, and a snapshot shares all blocks that do not change while it is written.
+package struct KeyedTable: Sendable {
+    /// The limit for all tables of a partition. It decides outcomes, so it may only change with a feature level.
+    package static let bytesMax = 256 << 20
+    private static let blockBytes = 2048
+
+    private struct Block: Sendable {
+        /// For each row: the length-prefixed body, and its offset, timestamp and time to live as varints.
+        var bytes: [UInt8]
+        /// No row expires before this. Blocks differ between replicas, so nothing may depend on them.
+        var due: Timestamp = 0
+    }
+
+    /// A row, and where it is in its block.
+    private struct Row {
+        let whole: Range<Int>
+        let body: Range<Int>
+        let key: Range<Int>
+        let offset: UInt64
+        let timestamp: Timestamp
+        let deadline: Timestamp
+
+        init(decoding block: UnsafeRawBufferPointer, from start: Int) throws(DecodeError) {
+            var reader = ByteReader(block)
+            reader.position = start
+            let count = try reader.readCount(limit: reader.remaining, "row")
+            let first = reader.position
+            guard let key = MessageBody.keyRange(in: try reader.readRaw(count: count)) else { throw .malformed("row") }
+            self.key = (first + key.lowerBound)..<(first + key.upperBound)
+            body = first..<reader.position
+            (offset, timestamp) = (try reader.readVarint(), try reader.readVarint())
+            let timeToLive = try reader.readVarint()
+            deadline = timeToLive == 0 ? .max : timestamp + min(timeToLive, .max - timestamp)
+            whole = start..<reader.position
+        }
+
+        init(_ block: [UInt8], at start: Int) {
+            guard let row = block.withUnsafeBytes({ try? Row(decoding: $0, from: start) }) else {
+                preconditionFailure("rows are checked when they enter a table")
+            }
+            self = row
+        }
+
+        /// Returns a negative order if the row's key is before `key`, and where the row ends. A search does this some
+        /// dozen times, so it decodes no more than it needs.
+        @inline(__always)
+        static func compare(
+            at start: Int,
+            in block: UnsafeRawBufferPointer,
+            with key: UnsafeRawBufferPointer
+        ) -> (order: Int, end: Int) {
+            var reader = ByteReader(block)
+            reader.position = start
+            guard let count = try? reader.readVarint(), let body = try? reader.readRaw(count: Int(count)),
+                let own = MessageBody.keyRange(in: body)
+            else { preconditionFailure("rows are checked when they enter a table") }
+            var (end, numbers) = (reader.position, 3)
+            while numbers > 0 { (numbers, end) = (numbers - (block[end] < 0x80 ? 1 : 0), end + 1) }
+            let common = min(own.count, key.count)
+            var same = 0
+            while same + 8 <= common,
+                body.loadUnaligned(fromByteOffset: own.lowerBound + same, as: UInt64.self)
+                    == key.loadUnaligned(fromByteOffset: same, as: UInt64.self)
+            {
+                same += 8
+            }
+            while same < common, body[own.lowerBound + same] == key[same] { same += 1 }
+            return (same < common ? Int(body[own.lowerBound + same]) - Int(key[same]) : own.count - key.count, end)
+        }
+    }
+
+    /// None is empty.
+    private var blocks: [Block] = []
+    private var rowCount = 0
+    package private(set) var byteCount = 0
+    /// Rows up to this offset have been cleared, and so many of them still wait for their removal.
+    private var cleared: (upTo: UInt64, count: Int) = (0, 0)
+
+    package init() {}
+
+    /// The number of keys.
+    package var count: Int { rowCount - cleared.count }
+    var isEmpty: Bool { rowCount == 0 }
+
+    // MARK: Reading
+
+    /// Returns the key's publication, unless it has expired at `time`.
+    package func publication(of key: ArraySlice<UInt8>, at time: Timestamp) -> Publication? {
+        guard let (block, row) = find(key), !isOver(row, at: time) else { return nil }
+        return publication(row, in: block)
+    }
+
+    /// The offset and size of the key's row, even if it has expired.
+    func stored(_ key: ArraySlice<UInt8>) -> (offset: UInt64, bytes: Int, isCounted: Bool)? {
+        find(key).map { ($0.row.offset, $0.row.body.count, $0.row.offset > cleared.upTo) }
+    }
+
+    package func hasKey(beginningWith prefix: ArraySlice<UInt8>) -> Bool {
+        var isFound = false
+        walk(from: prefix) { block, row in
+            isFound = blocks[block].bytes[row.key].starts(with: prefix)
+            return false
+        }
+        return isFound
+    }
+
+    /// Returns the publications of the keys after `key`, and the key to continue after if there may be more. Expired
+    /// rows count towards the limit, so that a page takes a bounded time after a large table was cleared.
+    package func page(
+        after key: ArraySlice<UInt8>,
+        limit: Int,
+        bytes: Int,
+        at time: Timestamp
+    ) -> (publications: [Publication], next: [UInt8]?) {
+        var publications: [Publication] = []
+        var (seen, weight) = (0, 0)
+        var last: ArraySlice<UInt8> = []
+        var next: [UInt8]?
+        walk(from: key) { block, row in
+            let own = blocks[block].bytes[row.key]
+            if seen == 0, own == key { return true }
+            weight += row.body.count + TableQuery.rowOverhead
+            guard seen == 0 || seen < limit && weight <= bytes else {
+                next = Array(last)
+                return false
+            }
+            (seen, last) = (seen + 1, own)
+            if !isOver(row, at: time) { publications.append(publication(row, in: block)) }
+            return true
+        }
+        return (publications, next)
+    }
+
+    private func isOver(_ row: Row, at time: Timestamp) -> Bool { row.deadline <= time || row.offset <= cleared.upTo }
+
+    private func publication(_ row: Row, in block: Int) -> Publication {
+        Publication(offset: row.offset, timestamp: row.timestamp, body: blocks[block].bytes[row.body])
+    }
+
+    /// Visits the rows from `key` on, until `visit` returns false.
+    private func walk(from key: ArraySlice<UInt8>, _ visit: (_ block: Int, Row) -> Bool) {
+        guard !blocks.isEmpty else { return }
+        var (block, start, _) = place(of: key)
+        while block < blocks.count {
+            while start < blocks[block].bytes.count {
+                let row = Row(blocks[block].bytes, at: start)
+                guard visit(block, row) else { return }
+                start = row.whole.upperBound
+            }
+            (block, start) = (block + 1, 0)
+        }
+    }
+
+    private func find(_ key: ArraySlice<UInt8>) -> (block: Int, row: Row)? {
+        guard !blocks.isEmpty, case (let block, _, let row?) = place(of: key) else { return nil }
+        return (block, row)
+    }
+
+    /// Returns where the key's row is, or belongs.
+    private func place(of key: ArraySlice<UInt8>) -> (block: Int, start: Int, row: Row?) {
+        key.withUnsafeBytes { key in
+            var (low, high) = (0, blocks.count)
+            while high - low > 1 {
+                let middle = (low + high) / 2
+                let order = blocks[middle].bytes.withUnsafeBytes { Row.compare(at: 0, in: $0, with: key).order }
+                if order > 0 { high = middle } else { low = middle }
+            }
+            let (start, isThere) = blocks[low].bytes.withUnsafeBytes { bytes in
+                var start = 0
+                while start < bytes.count {
+                    let (order, end) = Row.compare(at: start, in: bytes, with: key)
+                    guard order < 0 else { return (start, order == 0) }
+                    start = end
+                }
+                return (start, false)
+            }
+            return (low, start, isThere ? Row(blocks[low].bytes, at: start) : nil)
+        }
+    }
+
+    // MARK: Changing
+
+    /// Sets or removes the row that the publication names. With a `timeToLive` of 0, the row stays until it is removed.
+    package mutating func apply(_ publication: Publication, timeToLive: UInt64 = 0) {
+        guard let key = MessageBody.key(of: publication.body) else { return assertionFailure("a row needs a key") }
+        var writer = ByteWriter()
+        if !MessageBody.isRemoval(publication.body) {
+            writer = ByteWriter(capacity: publication.body.count + 24)
+            writer.writeBytes(publication.body)
+            for number in [publication.offset, publication.timestamp, timeToLive] { writer.writeVarint(number) }
+            rowCount += 1
+            byteCount += publication.body.count
+        }
+        if blocks.isEmpty { blocks = [Block(bytes: [], due: .max)] }
+        let (block, start, former) = place(of: key)
+        if let former {
+            rowCount -= 1
+            byteCount -= former.body.count
+            if former.offset <= cleared.upTo { cleared.count -= 1 }
+        }
+        blocks[block].bytes.replaceSubrange(former?.whole ?? start..<start, with: writer.bytes)
+        if timeToLive > 0, writer.count > 0 {
+            blocks[block].due = min(blocks[block].due, Row(writer.bytes, at: 0).deadline)
+        }
+        reshape(block)
+    }
+
+    /// Splits a block that is full, and frees what one that has shrunk does not need.
+    private mutating func reshape(_ block: Int) {
+        let (bytes, due) = (blocks[block].bytes, blocks[block].due)
+        if bytes.isEmpty {
+            blocks.remove(at: block)
+        } else if bytes.count > KeyedTable.blockBytes {
+            var cut = Row(bytes, at: 0).whole.upperBound
+            while cut < bytes.count, case let end = Row(bytes, at: cut).whole.upperBound, end <= bytes.count / 2 {
+                cut = end
+            }
+            guard cut < bytes.count else { return }
+            let halves = [bytes[..<cut], bytes[cut...]].map { Block(bytes: Array($0), due: due) }
+            blocks.replaceSubrange(block...block, with: halves)
+        } else if bytes.count * 4 < bytes.capacity {
+            blocks[block].bytes = bytes.withUnsafeBytes { [UInt8]($0) }
+        }
+    }
+
+    /// Lets all rows expire. They are gone for readers at once, while subscribers get a removal for each.
+    mutating func clear(upTo offset: UInt64) {
+        cleared = (offset, rowCount)
+        for block in blocks.indices { blocks[block].due = 0 }
+    }
+
+    /// Returns up to `limit` rows that have expired, and when to ask again. They stay until their removals are applied.
+    mutating func expired(at time: Timestamp, limit: Int) -> (rows: [(key: [UInt8], offset: UInt64)], due: Timestamp) {
+        var rows: [(key: [UInt8], offset: UInt64)] = []
+        var due = Timestamp.max
+        for block in blocks.indices {
+            if blocks[block].due <= time {
+                guard rows.count < limit else { return (rows, 0) }
+                let bytes = blocks[block].bytes
+                var (start, earliest) = (0, Timestamp.max)
+                while start < bytes.count {
+                    let row = Row(bytes, at: start)
+                    if isOver(row, at: time) { rows.append((Array(bytes[row.key]), row.offset)) }
+                    earliest = min(earliest, row.offset <= cleared.upTo ? 0 : row.deadline)
+                    start = row.whole.upperBound
+                }
+                blocks[block].due = earliest
+            }
+            due = min(due, blocks[block].due)
+        }
+        return (rows, due)
+    }
+
+    // MARK: Bytes
+
+    func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(cleared.upTo)
+        writer.writeVarint(UInt64(blocks.reduce(0) { $0 + $1.bytes.count }))
+        for block in blocks { writer.writeRaw(block.bytes) }
+    }
+
+    init(from reader: inout ByteReader) throws(DecodeError) {
+        cleared.upTo = try reader.readVarint()
+        let rows = try reader.readRaw(count: try reader.readCount(limit: reader.remaining, "table"))
+        var (first, start) = (0, 0)
+        var last = 0..<0
+        while start < rows.count {
+            let row = try Row(decoding: rows, from: start)
+            guard rowCount == 0 || rows[last].lexicographicallyPrecedes(rows[row.key]) else {
+                throw .malformed("table")
+            }
+            (last, start) = (row.key, row.whole.upperBound)
+            rowCount += 1
+            byteCount += row.body.count
+            if row.offset <= cleared.upTo { cleared.count += 1 }
+            guard start - first >= KeyedTable.blockBytes / 2 || start == rows.count else { continue }
+            blocks.append(Block(bytes: Array(rows[first..<start])))
+            first = start
+        }
+    }
+}

@@ -1,0 +1,73 @@
+import Primitives
+
+/// What a publish with a key asks of its room's table. It carries the settings of the publisher's namespace, so that
+/// replicas decide alike whatever their own files say. Since feature level 3.
+package struct TableTerms: Equatable, Sendable {
+    /// The longest key in bytes.
+    package static let keyBytesMax = 1024
+
+    package enum Condition: Equatable, Sendable {
+        case absent([UInt8])
+        case present([UInt8])
+        /// The key has the publication with this offset, even if that has expired.
+        case unchanged([UInt8], offset: UInt64)
+        case noKeyBegins(with: [UInt8])
+    }
+
+    /// Unless all of them hold, nothing is published.
+    package var conditions: [Condition]
+    /// Milliseconds after which the key is removed, or 0 for never.
+    package var timeToLive: UInt64
+    /// The most keys of the room, or 0 for any number.
+    package var keysMax: Int
+
+    package init(_ conditions: [Condition] = [], timeToLive: UInt64 = 0, keysMax: Int = 0) {
+        self.conditions = conditions
+        self.timeToLive = timeToLive
+        self.keysMax = keysMax
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(timeToLive)
+        writer.writeVarint(UInt64(keysMax))
+        writer.writeVarint(UInt64(conditions.count))
+        func write(_ tag: UInt8, _ key: [UInt8]) {
+            writer.write(tag)
+            writer.writeBytes(key)
+        }
+        for condition in conditions {
+            switch condition {
+            case .absent(let key): write(0, key)
+            case .present(let key): write(1, key)
+            case .unchanged(let key, let offset):
+                write(2, key)
+                writer.writeVarint(offset)
+            case .noKeyBegins(let prefix): write(3, prefix)
+            }
+        }
+    }
+
+    init(from reader: inout ByteReader) throws(DecodeError) {
+        self.init(timeToLive: try reader.readVarint(), keysMax: try reader.readCount(limit: 1 << 40, "keys"))
+        for _ in 0..<(try reader.readCount(limit: 16, "conditions")) {
+            let tag = try reader.readByte()
+            let key = try reader.readBytes(limit: reader.remaining, "key")
+            switch tag {
+            case 0: conditions.append(.absent(key))
+            case 1: conditions.append(.present(key))
+            case 2: conditions.append(.unchanged(key, offset: try reader.readVarint()))
+            case 3: conditions.append(.noKeyBegins(with: key))
+            default: throw .unknown(field: "condition", value: UInt64(tag))
+            }
+        }
+    }
+}
+
+extension PublishCommand {
+    /// Sets or removes the row that the message names.
+    package init(_ room: RoomName, _ message: MessageBody, _ terms: TableTerms = TableTerms()) {
+        assert(message.key != nil, "a row needs a key")
+        self.init(room: room, body: message.encoded()[...])
+        self.terms = terms
+    }
+}

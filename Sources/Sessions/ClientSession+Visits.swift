@@ -1,0 +1,77 @@
+import Access
+import ClientProtocol
+import Hubs
+import Rooms
+
+/// What follows when a client comes and goes, besides its subscriptions.
+extension ClientSession {
+    /// It is known who the client is.
+    final func arrive() {
+        guard edge.configuration.lifecycleRoom != nil else { return }
+        isReported = true
+        report(nil, isEnd: false)
+    }
+
+    /// The connection ends. Only the first call counts.
+    final func depart(code: UInt16, reason: String) {
+        guard !hasDeparted else { return }
+        hasDeparted = true
+        for membership in memberships { departed(from: membership, "disconnected", isLast: true) }
+        guard isReported else { return }
+        report(nil, isEnd: true, more: Array(#","code":\#(code)"#.utf8) + ClientSession.member("reason", reason.utf8))
+    }
+
+    final func arrive(in row: Int) {
+        guard memberships[row].stay == .none else { return }
+        memberships[row].stay = .arrived
+        let membership = memberships[row]
+        if isReported, edge.namespaces[membership.namespace].reportsMembers { report(membership, isEnd: false) }
+    }
+
+    final func departed(from membership: Membership, _ reason: StaticString = "unsubscribed", isLast: Bool = false) {
+        guard isLast || !hasDeparted else { return }
+        if membership.followsRoster {
+            edge.rosterMaps[membership.name]?.followers.remove(id)
+            edge.presencePushes.cancel(membership.name, of: id)
+        }
+        guard membership.stay != .none else { return }
+        if isReported, edge.namespaces[membership.namespace].reportsMembers {
+            report(membership, isEnd: true, more: ClientSession.member("reason", reason.description.utf8))
+        }
+        guard membership.stay == .keyed else { return }
+        let key = connectionID
+        edge.broker.change(
+            .nobody,
+            PublishCommand(membership.name, MessageBody(removing: key), TableTerms([.present(key)]))
+        )
+        edge.calledBroker()
+    }
+
+    private final func report(_ membership: Membership?, isEnd: Bool, more: [UInt8] = []) {
+        guard let room = edge.configuration.lifecycleRoom else { return }
+        let client = connectionID
+        var details = membership.map { ClientSession.member("channel", $0.name.bytes) } ?? []
+        details += ClientSession.member("client", client) + ClientSession.member("user", identity.user)
+        details += ClientSession.member("node", edge.configuration.nodeName.utf8)
+        for (name, info) in [("conn_info", identity.info), ("chan_info", membership?.details.info ?? [])]
+        where !info.isEmpty {
+            details += #","\#(name)":"#.utf8
+            JSONWriter.append(value: info[...], to: &details)
+        }
+        let visit = VisitChange(
+            client: client,
+            room: membership?.name,
+            isEnd: isEnd,
+            details: Array(details.dropFirst()) + more
+        )
+        edge.broker.report(visit, in: room)
+        edge.calledBroker()
+    }
+
+    /// A member of a JSON object, after a comma.
+    private static func member(_ name: String, _ text: some Sequence<UInt8>) -> [UInt8] {
+        var member = Array(#","\#(name)":"#.utf8)
+        JSONWriter.append(text: Array(text)[...], to: &member)
+        return member
+    }
+}

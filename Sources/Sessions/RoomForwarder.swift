@@ -1,0 +1,331 @@
+import ClientProtocol
+import DequeModule
+import Hubs
+import Primitives
+import Rooms
+
+/// A message of a room on its way to somebody outside.
+package struct ForwardedEvent: Sendable {
+    /// Tells the message from all others of its room.
+    package let id: [UInt8]
+    package let offset: UInt64
+    package let timestamp: Timestamp
+    /// An object with the room, the id and the message.
+    package let json: [UInt8]
+}
+
+/// Somebody who is given a room's messages, such as a webhook. Confined to the edge's thread.
+package protocol EventReceiver: AnyObject {
+    /// `done` is called once, with nil if all events were taken and otherwise with the reason.
+    func send(_ events: [ForwardedEvent], _ done: @escaping (String?) -> Void)
+}
+
+/// Gives the messages of a stored room to a receiver, in order and at least once.
+///
+/// It is a named consumer of the room, like any client. Every node has one, but only that at the room's owner works,
+/// and the next owner's goes on from the cursor. What the receiver does not take in all attempts becomes a key of the
+/// forwarder's *letter room*. A message without a key in that room asks for these letters to be sent again.
+package final class RoomForwarder {
+    package struct Settings: Sendable {
+        package let name: String
+        package let room: RoomName
+        /// If there are any, only messages whose member `event` is one of these are sent.
+        package let events: [String]
+        /// Nil: a message is repeated until it is taken, and there is no letter room.
+        package let attempts: Int?
+
+        package init(name: String, room: RoomName, events: [String] = [], attempts: Int? = nil) {
+            self.name = name
+            self.room = room
+            self.events = events
+            self.attempts = attempts
+        }
+    }
+
+    /// A request to send the dead letters again.
+    private struct Retry {
+        /// Its offset in the letter room. Later letters are left alone.
+        let offset: UInt64
+        /// The key of the last letter that was tried.
+        var after: [UInt8] = []
+    }
+
+    private enum Number: UInt64 {
+        case room = 1
+        case letters = 2
+        case burial = 3
+    }
+
+    private static let batch = (count: 100, bytes: 256 << 10)
+    private static let firstPause = Interval.milliseconds(250)
+    private static let longestPause = Interval.seconds(30)
+    private static let lettersMax = 10_000
+    static let retry = MessageBody(payload: Array(#""retry""#.utf8)[...]).encoded()[...]
+
+    package static func letterRoom(of name: String) -> RoomName { RoomName("$webhook:" + name) }
+
+    package let settings: Settings
+    private let edge: ClientEdge
+    private let receiver: any EventReceiver
+    private let warn: (String) -> Void
+    private let letterRoom: RoomName
+
+    /// Nil while another node does the work.
+    private var session: SessionID?
+    private var subscriptions: [Number: Hubs.SubscribeResult] = [:]
+    /// The messages that are not acknowledged. Those that are not to be sent have no event.
+    private var open: Deque<(offset: UInt64, event: ForwardedEvent?)> = []
+    private var missed: UInt64 = 0
+    private var retries: Deque<Retry> = []
+    private var lastLetter: UInt64 = 0
+    /// The receiver or the broker has a request. There is one at a time, so that nothing overtakes.
+    private var isBusy = false
+    /// How often the first open message has failed.
+    private var failures = 0
+    /// The messages up to this offset have failed together. They go one by one, to find the one that is refused.
+    private var suspectsUpTo: UInt64 = 0
+    private var nextAttempt = Instant.zero
+    private var nextLetterRead = Instant.zero
+    /// Letters and messages take turns, or a busy room would keep the letters waiting for ever.
+    private var isLettersTurn = false
+
+    package init(
+        _ settings: Settings,
+        _ edge: ClientEdge,
+        _ receiver: any EventReceiver,
+        warn: @escaping (String) -> Void
+    ) {
+        self.settings = settings
+        self.edge = edge
+        self.receiver = receiver
+        self.warn = warn
+        letterRoom = RoomForwarder.letterRoom(of: settings.name)
+    }
+
+    /// Call it about every 10 ms.
+    package func tick(isOwner: Bool) {
+        if !isOwner { stop() } else if session == nil, nextAttempt <= edge.now { start() }
+        advance()
+    }
+
+    private func start() {
+        guard let opened = edge.broker.openSession() else { return }
+        session = opened
+        // Clients cannot name this cursor, because theirs have either no user or one that is not empty.
+        let consumer = Array("webhook \(settings.name)".utf8) + [ConsumerName.separator]
+        let options = SubscribeOptions(fromBeginning: true, ackWindow: 1024, consumer: consumer, patience: .endless)
+        edge.broker.subscribe(token(.room, opened), room: settings.room, options: options)
+        if settings.attempts != nil {
+            edge.broker.subscribe(token(.letters, opened), room: letterRoom, options: options)
+        }
+        edge.calledBroker()
+    }
+
+    private func stop() {
+        guard let closed = session.take() else { return }
+        edge.broker.closeSession(closed)
+        edge.calledBroker()
+        (subscriptions, open, retries, missed, lastLetter) = ([:], [], [], 0, 0)
+        (isBusy, failures, suspectsUpTo, nextAttempt) = (false, 0, 0, edge.now + RoomForwarder.firstPause)
+    }
+
+    private func token(_ number: Number, _ session: SessionID) -> RequestToken {
+        RequestToken(session: session, command: number.rawValue)
+    }
+
+    // MARK: The broker
+
+    /// Takes those of the shard's directives that are for this forwarder.
+    package func handle(_ directives: [EdgeDirective]) {
+        for directive in directives {
+            guard let session else { return }
+            switch directive {
+            case .subscribed(let token, _, .success(let result)) where token.session == session:
+                subscriptions[Number(rawValue: token.command) ?? .room] = result
+                if let gap = result.gap { note(gap, in: result.room) }
+                take(result.publications, in: result.room)
+            case .subscribed(let token, let room, .failure(let error)) where token.session == session:
+                warn("cannot read \(room): \(error.clientError.message)")
+                stop()
+            case .publications(session, let room, let publications): take(publications, in: room)
+            case .gap(session, let room, let gap): note(gap, in: room)
+            case .resubscribe(session, _): stop()
+            case .published(let token, let result) where token.session == session: buried(result)
+            case .channels(let token, let result) where token.session == session: letterWasRead(result)
+            default: break
+            }
+        }
+        advance()
+    }
+
+    private func note(_ gap: Gap, in room: HubRoomID) {
+        guard room == subscriptions[.room]?.room else { return }
+        // After a new epoch, nobody knows how many are missing.
+        miss(gap.to >= max(gap.from, 1) ? gap.to - max(gap.from, 1) + 1 : 1, "see the room's retention")
+    }
+
+    private func miss(_ count: UInt64, _ hint: String) {
+        missed += count
+        edge.metrics.forwardsMissed += count
+        warn("messages of \(settings.room) were gone before they could be sent: \(hint)")
+    }
+
+    private func take(_ publications: [Publication], in room: HubRoomID) {
+        guard let source = subscriptions[.room], source.room == room else {
+            for publication in publications where MessageBody.key(of: publication.body) == nil {
+                retries.append(Retry(offset: publication.offset))
+            }
+            lastLetter = publications.last?.offset ?? lastLetter
+            return acknowledgeLetters()
+        }
+        for publication in publications {
+            let outgoing = edge.outgoing(publication, epoch: source.epoch)
+            let isWanted = isWanted(outgoing)
+            guard isWanted, !publication.isStale(at: edge.wall) else {
+                if isWanted { miss(1, "their time to live had ended") }
+                open.append((publication.offset, nil))
+                continue
+            }
+            let event = ForwardedEvent(
+                id: Array(outgoing.id),
+                offset: publication.offset,
+                timestamp: publication.timestamp,
+                json: outgoing.json(in: settings.room.bytes, missed: missed)
+            )
+            open.append((publication.offset, event))
+            missed = 0
+        }
+    }
+
+    private func isWanted(_ publication: OutgoingPublication) -> Bool {
+        guard !settings.events.isEmpty else { return true }
+        return publication.data.withUnsafeBytes { raw in
+            var scanner = JSONScanner(raw)
+            guard publication.form == .json, (try? scanner.enterObject()) != nil else { return false }
+            while let name = try? scanner.nextMember(), let value = try? scanner.value() {
+                guard scanner.isText(name, "event"), value.kind == .string else { continue }
+                return settings.events.contains(String(decoding: scanner.text(value), as: UTF8.self))
+            }
+            return false
+        }
+    }
+
+    private func acknowledge(_ number: Number, _ room: RoomName, upTo offset: UInt64) {
+        guard let session, let epoch = subscriptions[number]?.epoch else { return }
+        _ = try? edge.broker.acknowledge(session, room: room, position: Position(epoch: epoch, offset: offset))
+        edge.calledBroker()
+    }
+
+    // MARK: Sending
+
+    private func advance() {
+        guard let session, !isBusy else { return }
+        if open.first?.event == nil { settle(upTo: open.prefix { $0.event == nil }.last?.offset) }
+        let retry = nextLetterRead <= edge.now ? retries.first : nil
+        if !open.isEmpty, nextAttempt <= edge.now, retry == nil || !isLettersTurn {
+            isLettersTurn = true
+            return sendOpen(in: session)
+        }
+        guard let retry else { return }
+        (isBusy, isLettersTurn) = (true, false)
+        edge.broker.table(token(.letters, session), query: TableQuery(room: letterRoom, after: retry.after, limit: 1))
+        edge.calledBroker()
+    }
+
+    private func sendOpen(in session: SessionID) {
+        var events: [ForwardedEvent] = []
+        var bytes = 0
+        for case (_, let event?) in open {
+            events.append(event)
+            bytes += event.json.count
+            if event.offset <= suspectsUpTo || events.count == RoomForwarder.batch.count { break }
+            if bytes >= RoomForwarder.batch.bytes { break }
+        }
+        send(events, in: session) { [self] reason in
+            guard let reason else { return settle(upTo: events.last?.offset) }
+            failures += 1
+            suspectsUpTo = max(suspectsUpTo, events.last?.offset ?? 0)
+            let pause = min(RoomForwarder.firstPause * (1 << UInt64(min(failures - 1, 16))), RoomForwarder.longestPause)
+            nextAttempt = edge.now + pause
+            guard let most = settings.attempts, failures >= most, events.count == 1 else { return }
+            bury(events[0], because: reason, in: session)
+        }
+    }
+
+    private func send(_ events: [ForwardedEvent], in session: SessionID, _ then: @escaping (String?) -> Void) {
+        isBusy = true
+        receiver.send(events) { [weak self] reason in
+            guard let self, self.session == session else { return }
+            edge.readClocks()
+            isBusy = false
+            if let reason {
+                edge.metrics.forwardFailures += 1
+                warn(reason)
+            } else {
+                edge.metrics.forwarded += UInt64(events.count)
+            }
+            then(reason)
+            advance()
+        }
+    }
+
+    private func settle(upTo offset: UInt64?) {
+        guard let offset else { return }
+        while let first = open.first, first.offset <= offset { open.removeFirst() }
+        (failures, nextAttempt) = (0, .zero)
+        acknowledge(.room, settings.room, upTo: offset)
+    }
+
+    // MARK: Dead letters
+
+    private func bury(_ event: ForwardedEvent, because reason: String, in session: SessionID) {
+        var tags = Array(#"{"attempts":"\#(failures)","reason":"#.utf8)
+        JSONWriter.append(text: reason, to: &tags)
+        var letter = MessageBody(payload: event.json[...], tags: (tags + [UInt8(ascii: "}")])[...])
+        // Keys sort as the messages were published. A letter that a former owner has written is not written again.
+        let (time, offset) = (String(event.timestamp), String(event.offset))
+        let key = Array("\(time)-\(String(repeating: "0", count: 20 - offset.count))\(offset)".utf8)
+        letter.key = key
+        isBusy = true
+        let terms = TableTerms([.absent(key)], keysMax: RoomForwarder.lettersMax)
+        edge.broker.change(token(.burial, session), PublishCommand(letterRoom, letter, terms))
+        edge.calledBroker()
+    }
+
+    private func buried(_ result: Result<PublishOutcome, RequestError>) {
+        isBusy = false
+        if case .failure(let error) = result { return warn("no dead letter was written: \(error.clientError.message)") }
+        edge.metrics.forwardsGivenUp += 1
+        settle(upTo: open.first?.offset)
+    }
+
+    /// Each letter gets one more attempt, and stays if that fails.
+    private func letterWasRead(_ result: Result<ChannelReply, RequestError>) {
+        isBusy = false
+        guard let session, case .success(.table(let page)) = result, let retry = retries.first else {
+            nextLetterRead = edge.now + RoomForwarder.firstPause
+            return
+        }
+        guard let row = page.publications.first, let letter = try? MessageBody(decoding: row.body), let key = letter.key
+        else {
+            if let next = page.next { retries[0].after = next } else { retries.removeFirst() }
+            return acknowledgeLetters()
+        }
+        retries[0].after = key
+        guard row.offset < retry.offset else { return }
+        let event = ForwardedEvent(id: key, offset: 0, timestamp: row.timestamp, json: Array(letter.payload))
+        send([event], in: session) { [self] reason in
+            guard reason == nil else { return }
+            edge.broker.change(
+                .nobody,
+                PublishCommand(letterRoom, MessageBody(removing: key), TableTerms([.present(key)]))
+            )
+            edge.calledBroker()
+        }
+    }
+
+    /// A request stays open until it is carried out, so that the next owner finds it.
+    private func acknowledgeLetters() {
+        acknowledge(.letters, letterRoom, upTo: retries.first.map { $0.offset - 1 } ?? lastLetter)
+    }
+}

@@ -1,0 +1,32 @@
+import ClientProtocol
+import Hubs
+import Rooms
+
+/// What has become of the messages of each room at one edge, since the node's start.
+///
+/// There may be a room for every order, so only the rooms with the latest deliveries are remembered.
+struct RoomReports {
+    private static let generationMax = 32_768
+
+    private var current: [RoomName: DeliveryCounts] = [:]
+    private var former: [RoomName: DeliveryCounts] = [:]
+
+    subscript(room: RoomName) -> DeliveryCounts { current[room] ?? former[room] ?? DeliveryCounts() }
+
+    mutating func count(in room: RoomName, _ change: (inout DeliveryCounts) -> Void) {
+        if current[room] == nil {
+            let counts = former.removeValue(forKey: room) ?? DeliveryCounts()
+            if current.count >= RoomReports.generationMax { (former, current) = (current, [:]) }
+            current[room] = counts
+        }
+        change(&current[room, default: DeliveryCounts()])
+    }
+}
+
+extension ClientEdge {
+    /// Does nothing unless the room's namespace asks for it.
+    func count(in room: HubRoomID, _ change: (inout DeliveryCounts) -> Void) {
+        guard let record = rooms[room], record.countsDeliveries else { return }
+        reports.count(in: RoomName(record.name), change)
+    }
+}

@@ -1,0 +1,126 @@
+import Primitives
+import Rooms
+import Testing
+
+extension Partition {
+    /// Without a value, the key is removed.
+    @discardableResult
+    fileprivate mutating func set(_ key: String, _ value: String?, _ terms: TableTerms = TableTerms()) throws
+        -> PublishOutcome?
+    {
+        var message = MessageBody(payload: Array((value ?? "null").utf8)[...])
+        (message.key, message.isRemoval) = (Array(key.utf8), value == nil)
+        return try send(PublishCommand(RoomName("t"), message, terms).encoded())
+    }
+
+    /// Removes expired keys as an owner does.
+    fileprivate mutating func expireKeys() throws {
+        while case let removals = state.expiredKeys(at: now, limit: 7), !removals.isEmpty {
+            try entry { for removal in removals { $0.change(removal) } }
+        }
+    }
+
+    /// "key=value", read in pages.
+    fileprivate func rows(limit: Int = 3) throws -> [String] {
+        var (rows, next) = ([String](), [UInt8]?([]))
+        while let after = next {
+            let page = state.page(TableQuery(room: RoomName("t"), after: after, limit: limit), at: now)
+            for body in try page.publications.map({ try MessageBody(decoding: $0.body) }) {
+                rows.append(String(decoding: (body.key ?? []) + [UInt8(ascii: "=")] + body.payload, as: UTF8.self))
+            }
+            next = page.next
+        }
+        return rows
+    }
+
+    fileprivate var keyCount: Int { state.table(of: RoomName("t")).count }
+}
+
+@Suite struct TableTests {
+    @Test("a table has the newest value of each key, in pages and in snapshots", arguments: 0..<UInt64(3))
+    func likeDictionary(seed: UInt64) throws {
+        var (partition, chance) = (try Partition(), Xoshiro256(seed: seed))
+        var model: [String: (value: String, deadline: Timestamp)] = [:]
+        for step in 1...1500 {
+            let key = "k\(chance.below(300))"
+            partition.now += chance.below(3)
+            if chance.below(4) == 0 {
+                try partition.set(key, nil)
+                model[key] = nil
+            } else {
+                let value = String(
+                    repeating: "\(step % 10)",
+                    count: Int(chance.below(chance.below(40) == 0 ? 6000 : 90))
+                )
+                let life = chance.below(3) == 0 ? 1 + chance.below(200) : 0
+                try partition.set(key, value, TableTerms(timeToLive: life))
+                model[key] = (value, life == 0 ? .max : partition.now + life)
+            }
+            guard step % 250 == 0 else { continue }
+            model = model.filter { $0.value.deadline > partition.now }
+            let expected = model.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value.value)" }
+            try #require(try partition.rows(limit: 17) == expected)
+            let snapshot = partition.state.encodeSnapshot()
+            if step % 500 == 0 { partition.state = try PartitionState(partition: PartitionID(3), snapshot: snapshot) }
+            try #require(partition.state.encodeSnapshot() == snapshot)
+            try partition.expireKeys()
+            try #require(partition.keyCount == model.count && (try partition.rows()) == expected)
+        }
+    }
+
+    @Test("a change whose condition does not hold takes no offset, also when the history is read from the log")
+    func conditions() throws {
+        var partition = try Partition(tail: 0)
+        let a = Array("a".utf8)
+        let outcomes = [
+            try partition.set("a", "0", TableTerms([.present(a)])),
+            try partition.set("a", "1", TableTerms([.absent(a)])),
+            try partition.set("a", "2", TableTerms([.absent(a)])),
+            try partition.set("b", "3", TableTerms([.present(a), .unchanged(a, offset: 2)])),
+            try partition.set("b", "4", TableTerms([.noKeyBegins(with: a)])),
+            try partition.set("b", "5", TableTerms([.unchanged(a, offset: 1), .noKeyBegins(with: a + a)])),
+        ]
+        let unmet = outcomes.map { if case .unmet(let index)? = $0 { Int(index) } else { -1 } }
+        #expect(unmet == [0, -1, 0, 1, 0, -1])
+        #expect(try partition.read("t", from: 1).map(\.1) == ["1", "5"])
+    }
+
+    @Test("the removal of an expired key is published, unless the key has been set again in the meantime")
+    func expiry() throws {
+        var partition = try Partition(tail: 0)
+        for key in ["a", "b"] { try partition.set(key, "1", TableTerms(timeToLive: 100)) }
+        #expect(partition.state.nextKeyExpiry == partition.now + 100)
+        partition.now += 100
+        let removals = partition.state.expiredKeys(at: partition.now, limit: 10)
+        try partition.set("a", "2")
+        try partition.entry { for removal in removals { $0.change(removal) } }
+        try partition.set("c", "3")
+        #expect(try partition.rows() == ["a=2", "c=3"])
+        #expect(try partition.read("t", from: 1).map(\.1) == ["1", "1", "2", "null", "3"])
+    }
+
+    @Test("a full table takes changes and removals but no new key, and a cleared one is empty at once")
+    func limit() throws {
+        var partition = try Partition()
+        let terms = TableTerms(keysMax: 2)
+        let outcomes = try [("a", "1"), ("b", "1"), ("c", "1"), ("a", "2")].map { try partition.set($0, $1, terms) }
+        #expect(outcomes.map { $0 == .tableFull } == [false, false, true, false])
+        #expect(try partition.send(RoomOrder.clearTable(RoomName("t")).encoded()) == .removed(2))
+        #expect(try partition.rows() == [] && partition.keyCount == 0)
+        try partition.set("b", "3", terms)
+        try partition.expireKeys()
+        #expect(try partition.rows() == ["b=3"] && partition.keyCount == 1 && partition.head("t").next == 6)
+    }
+
+    @Test("keys outlive the retention of their room, which only ends without them")
+    func retention() throws {
+        var partition = try Partition(namespaces: [NamespacePolicy(retentionMilliseconds: 1000)])
+        try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
+        try partition.set("a", "1")
+        partition.now += 5000
+        #expect(try partition.end(["t"]) == 0 && partition.read("t", from: 1).isEmpty && partition.rows() == ["a=1"])
+        try partition.set("a", nil)
+        partition.now += 5000
+        #expect(try partition.end(["t"]) == 1 && partition.state.tableBytes == 0)
+    }
+}
