@@ -903,6 +903,7 @@ components:
           type: string
           enum: [json, protobuf, plain]
         node: {type: string}
+        shard: {type: integer, minimum: 0}
         address: {type: string}
         connected_at_ms: {type: integer, minimum: 0}
         last_heard_at_ms: {type: integer, minimum: 0}

@@ -678,6 +678,8 @@ package struct BrokerCounters: Sendable {
     package var duplicates: UInt64 = 0
     package var bestEffortPublishes: UInt64 = 0
     package var scheduledPublishes: UInt64 = 0
+    /// The sum of the milliseconds by which they were proposed after their time.
+    package var scheduledLateness: UInt64 = 0
     /// Connections and joins that the lifecycle room has not been told of.
     package var visitsDropped: UInt64 = 0
     package var fannedOut: UInt64 = 0

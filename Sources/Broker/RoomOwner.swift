@@ -284,9 +284,10 @@ final class RoomOwner: Owner {
         let time = batch?.timestamp ?? timeOfEntry()
         guard due <= time else { return }
         var (count, bytes) = (0, 0)
-        while count < RoomOwner.releases.count, bytes < RoomOwner.releases.bytes,
+        while count < RoomOwner.releases.count, bytes < RoomOwner.releases.bytes, let due = state.nextRelease,
             let release = state.takeRelease(at: time)
         {
+            context.counters.scheduledLateness += time - min(time, due)
             count += 1
             bytes += release.command.body.count
             gather { $0.release(release) }

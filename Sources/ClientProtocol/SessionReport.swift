@@ -106,6 +106,8 @@ package struct ConnectionRecord: Equatable, Sendable {
     package var client: [UInt8] = []
     package var user: [UInt8] = []
     package var node = ""
+    /// The node's thread that serves it.
+    package var shard = 0
     package var address = ""
     /// `json`, `protobuf` or `plain`.
     package var dialect = ""
@@ -134,6 +136,7 @@ package struct ConnectionRecord: Equatable, Sendable {
         fields.text("transport", 0, "websocket", &out)
         fields.text("protocol", 0, dialect, &out)
         fields.text("node", 0, node, &out)
+        fields.number("shard", 0, UInt64(shard), &out)
         fields.text("address", 0, address, &out)
         fields.number("connected_at_ms", 0, since, &out)
         fields.number("last_heard_at_ms", 0, lastHeard, &out)
@@ -148,7 +151,7 @@ package struct ConnectionRecord: Equatable, Sendable {
     fileprivate func encode(into writer: inout ByteWriter) {
         for bytes in [client, user, info] { writer.writeBytes(bytes) }
         for text in [node, address, dialect] { writer.writeString(text) }
-        for number in [since, lastHeard, UInt64(lag), UInt64(roles.count)] { writer.writeVarint(number) }
+        for number in [since, lastHeard, UInt64(lag), UInt64(shard), UInt64(roles.count)] { writer.writeVarint(number) }
         for role in roles { writer.writeString(role) }
         writer.writeVarint(UInt64(rooms.count))
         for room in rooms { writer.writeBytes(room) }
@@ -158,6 +161,7 @@ package struct ConnectionRecord: Equatable, Sendable {
         (client, user, info) = (try reader.readText(), try reader.readText(), try reader.readText())
         (node, address, dialect) = (try reader.readName(), try reader.readName(), try reader.readName())
         (since, lastHeard, lag) = (try reader.readVarint(), try reader.readVarint(), try reader.readNumber())
+        shard = try reader.readNumber()
         for _ in 0..<(try reader.readLength()) { roles.append(try reader.readName()) }
         for _ in 0..<(try reader.readLength()) { rooms.append(try reader.readText()) }
     }

@@ -13,6 +13,8 @@ extension ClusterConfiguration {
         package var takesProxyHeaders = false
         /// The address of a backend that answers the `rpc` commands of clients. Empty: none.
         package var rpcURL = ""
+        /// `KEY=URL`: the backend for methods that begin with `KEY:`.
+        package var rpcRoutes: [String] = []
 
         package init() {}
     }
@@ -172,6 +174,11 @@ extension ClusterConfiguration.Gateway {
             limit: 4096,
             mayBeEmpty: true,
             "Address of a backend that answers the rpc commands of clients, as by Centrifugo's RPC proxy; empty: none."
+        ),
+        .list(
+            "rpc_routes",
+            \.rpcRoutes,
+            "Further backends, as \"KEY=URL\". Each answers the methods that begin with its routing key and a colon."
         ),
         .list(
             "trusted_proxies",
@@ -403,4 +410,14 @@ extension ClusterConfiguration.ServiceLevels {
         .number("send_error_ratio", \.sendErrorRatio, 0...1, "Part of sends that may fail."),
         .number("churn_ratio", \.churnRatio, 0...1, "Part of connections that may close or reconnect per minute."),
     ]
+}
+
+extension ClusterConfiguration.Gateway {
+    /// The entries of `rpc_routes`, taken apart. The address is empty if an entry has none.
+    package var routes: [(key: String, url: String)] {
+        rpcRoutes.map { entry in
+            let key = entry.prefix { $0 != "=" }
+            return (String(key), String(entry.dropFirst(key.count + 1)))
+        }
+    }
 }

@@ -225,6 +225,14 @@ extension ClusterConfiguration {
         where !url.isEmpty && HTTPURL(url) == nil {
             problems.add(name, value: .string(url), "must begin with https:// or http://")
         }
+        var routingKeys: Set<String> = []
+        for (key, url) in gateway.routes {
+            if key.isEmpty || key.contains(":") || HTTPURL(url) == nil {
+                problems.add("gateway.rpc_routes", "each entry must look like \"billing=https://example.org/rpc\"")
+            } else if !routingKeys.insert(key).inserted {
+                problems.add("gateway.rpc_routes", value: .string(key), "this routing key is there twice")
+            }
+        }
         if auth.tokenKeys.contains("://"), HTTPURL(auth.tokenKeys) == nil {
             problems.add("auth.token_keys", value: .string(auth.tokenKeys), "must begin with https:// or http://")
         }

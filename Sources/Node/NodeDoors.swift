@@ -44,10 +44,13 @@ struct NodeDoors: Sendable {
                 }.get()
             }
         }
-        if let url = HTTPURL(setup.configuration.gateway.rpcURL) {
+        let gateway = setup.configuration.gateway
+        for (key, address) in gateway.routes + [("", gateway.rpcURL)] {
+            guard let url = HTTPURL(address) else { continue }
             for shard in shards {
                 try await shard.loop.loop.submit {
-                    shard.edge.procedures = try BackendProcedures(url, apiKey: auth.apiKey.text, on: shard.loop)
+                    let backend = try BackendProcedures(url, apiKey: auth.apiKey.text, on: shard.loop)
+                    shard.edge.procedures[ArraySlice(key.utf8)] = backend
                 }.get()
             }
         }
@@ -55,7 +58,7 @@ struct NodeDoors: Sendable {
             return try await Gateway.open(
                 host: setup.host,
                 port: port,
-                backlog: setup.configuration.gateway.listenBacklog,
+                backlog: gateway.listenBacklog,
                 shards: shards,
                 tls: setup.certificates?.tls
             )

@@ -147,6 +147,10 @@ package enum NodeMetrics {
             .counter("messages_sent_total", "Messages queued to client connections.", sum: \.messagesSent),
             .counter("messages_received_total", "Messages received from clients.", sum: \.messagesReceived),
             .counter("broadcasts_total", "Room messages fanned out to this node's sessions.", sum: \.broadcasts),
+            Metric("heartbeat_last_timestamp", .gauge, "When a client last answered a ping, in seconds since 1970.") {
+                Double(($0.map(\.lastPong).max() ?? 0) / 1000)
+            },
+            .counter("acknowledged_total", "Messages that consumers have acknowledged.", sum: \.acknowledged),
             .counter("redeliveries_total", "Messages that consumers were given again.", sum: \.redeliveries),
             .counter("dead_letters_total", "Messages that went to a dead-letter room.", sum: \.deadLetters),
             .counter("webhook_events_total", "Messages that webhooks and the lifecycle stream took.", sum: \.forwarded),
@@ -229,6 +233,9 @@ package enum NodeMetrics {
                 "Scheduled messages published here at their time.",
                 sum: \.counters.scheduledPublishes
             ),
+            Metric("scheduled_late_seconds_total", .counter, "The sum of the times by which they were late.") {
+                Double($0.sum(\.counters.scheduledLateness)) / 1000
+            },
             .counter(
                 "lifecycle_dropped_total",
                 "Connections and joins that the lifecycle room was not told of.",

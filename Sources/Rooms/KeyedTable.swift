@@ -14,7 +14,25 @@ package struct KeyedTable: Sendable {
         /// For each row: the length-prefixed body, and its offset, timestamp and time to live as varints.
         var bytes: [UInt8]
         /// No row expires before this. Blocks differ between replicas, so nothing may depend on them.
-        var due: Timestamp = 0
+        var due: Timestamp
+        /// The beginning of the first key. With it, a search among thousands of blocks mostly touches only one.
+        private(set) var fence: UInt128 = 0
+
+        init(bytes: [UInt8], due: Timestamp = 0) {
+            (self.bytes, self.due) = (bytes, due)
+            noteFirstKey()
+        }
+
+        mutating func noteFirstKey() {
+            if !bytes.isEmpty { fence = bytes[Row(bytes, at: 0).key].withUnsafeBytes(Block.fence(of:)) }
+        }
+
+        /// The first 16 bytes, filled up with zeros. Numbers that differ are in the order of their keys.
+        static func fence(of key: UnsafeRawBufferPointer) -> UInt128 {
+            var fence: UInt128 = 0
+            withUnsafeMutableBytes(of: &fence) { $0.copyMemory(from: .init(rebasing: key.prefix(16))) }
+            return fence.bigEndian
+        }
     }
 
     /// A row, and where it is in its block.
@@ -165,11 +183,15 @@ package struct KeyedTable: Sendable {
     /// Returns where the key's row is, or belongs.
     private func place(of key: ArraySlice<UInt8>) -> (block: Int, start: Int, row: Row?) {
         key.withUnsafeBytes { key in
+            let fence = Block.fence(of: key)
             var (low, high) = (0, blocks.count)
             while high - low > 1 {
                 let middle = (low + high) / 2
-                let order = blocks[middle].bytes.withUnsafeBytes { Row.compare(at: 0, in: $0, with: key).order }
-                if order > 0 { high = middle } else { low = middle }
+                let isAfter =
+                    blocks[middle].fence == fence
+                    ? blocks[middle].bytes.withUnsafeBytes { Row.compare(at: 0, in: $0, with: key).order > 0 }
+                    : blocks[middle].fence > fence
+                if isAfter { high = middle } else { low = middle }
             }
             let (start, isThere) = blocks[low].bytes.withUnsafeBytes { bytes in
                 var start = 0
@@ -205,6 +227,7 @@ package struct KeyedTable: Sendable {
             if former.offset <= cleared.upTo { cleared.count -= 1 }
         }
         blocks[block].bytes.replaceSubrange(former?.whole ?? start..<start, with: writer.bytes)
+        if start == 0 { blocks[block].noteFirstKey() }
         if timeToLive > 0, writer.count > 0 {
             blocks[block].due = min(blocks[block].due, Row(writer.bytes, at: 0).deadline)
         }

@@ -55,7 +55,8 @@ extension CentrifugoSession {
     func call(_ id: UInt32, _ method: ArraySlice<UInt8>, _ data: ArraySlice<UInt8>) {
         if method.elementsEqual("vencejo.publish".utf8) { return publish(id, body: data) }
         if method.elementsEqual("vencejo.presence".utf8) { return describeMember(id, body: data) }
-        guard let procedures = edge.procedures else {
+        let routingKey = method.firstIndex(of: UInt8(ascii: ":")).map { method[..<$0] } ?? []
+        guard let procedures = edge.procedures[routingKey] ?? edge.procedures[[]] else {
             return reply(id, ClientError(code: 108, message: "not available: the server has no gateway.rpc_url"))
         }
         let user = identity.isAuthenticated ? identity.user : []

@@ -127,6 +127,7 @@ extension CentrifugoSession {
     func settle(_ room: RoomName, _ position: Position, isGivenUp: Bool = false) throws(RequestError) {
         let count = try edge.broker.acknowledge(id, room: room, position: position)
         edge.calledBroker()
+        if !isGivenUp { edge.metrics.acknowledged += UInt64(count) }
         guard let membership = memberships.first(where: { $0.name == room }) else { return }
         edge.count(in: membership.room) { if isGivenUp { $0.givenUp += count } else { $0.acknowledged += count } }
         change(redeliveryIn: membership.room) { $0.settle(upTo: position.offset, at: edge.now) }

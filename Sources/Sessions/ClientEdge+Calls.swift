@@ -82,7 +82,7 @@ extension ClientEdge {
         var record = ConnectionRecord()
         record.client = session.connectionID
         record.user = session.identity.user
-        record.node = configuration.nodeName
+        (record.node, record.shard) = (configuration.nodeName, configuration.shard)
         record.address = session.identity.address
         record.dialect = session.form.inflated == .plain ? "plain" : session.format == .json ? "json" : "protobuf"
         record.info = session.identity.info

@@ -30,8 +30,8 @@ package final class ClientEdge {
     package var redirectTargets = RedirectTargets()
     /// Asked about clients without a token. Nil: nobody is.
     package var authority: (any ClientAuthority)?
-    /// Answers the `rpc` commands of clients. Nil: nobody does.
-    package var procedures: (any RemoteProcedures)?
+    /// The backends that answer `rpc` commands, by their routing keys. That of the empty key answers all others.
+    package var procedures: [ArraySlice<UInt8>: any RemoteProcedures] = [:]
     /// Nil in Redis mode, whose nodes do not know each other.
     package var finder: (any SessionFinder)?
     private(set) var revocations = Revocations()

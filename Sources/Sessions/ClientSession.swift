@@ -193,7 +193,7 @@ class ClientSession {
     }
 
     /// The client has answered a ping.
-    final func noteAlive() { pongDeadline = .distantFuture }
+    final func noteAlive() { (pongDeadline, edge.metrics.lastPong) = (.distantFuture, edge.wall) }
 
     /// Requests beyond `max_queue` stay unread.
     private final var isBlocked: Bool { !mayRequest || hasPausedInput }

@@ -31,6 +31,10 @@ package struct GatewayMetrics: Sendable {
     package var messagesSent: UInt64 = 0
     package var messagesReceived: UInt64 = 0
     package var broadcasts: UInt64 = 0
+    /// When a client last answered a ping.
+    package var lastPong: Timestamp = 0
+    /// Messages that consumers have acknowledged.
+    package var acknowledged: UInt64 = 0
     /// Messages that consumers were given again, and those that went to a dead-letter room after the last attempt.
     package var redeliveries: UInt64 = 0
     package var deadLetters: UInt64 = 0

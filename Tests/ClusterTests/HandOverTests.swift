@@ -22,7 +22,7 @@ import Testing
         "RedisBridge": ["redis"],
         "NodeMetrics": ["slo"],
         "NodeSetup": ["cluster.threads", "cluster.io_uring", "cluster.busy_polling"],
-        "NodeDoors": ["gateway.listen_backlog", "gateway.rpc_url"],
+        "NodeDoors": ["gateway.listen_backlog", "gateway.rpc_url", "gateway.rpc_routes"],
         "ShimListeners": ["resp.cluster_redirects"],
         "ShardForwarders": ["lifecycle.stream", "lifecycle.stream_length", "auth.webhook_secret"],
         "NodeStorage, DiskWatch": ["log.sync", "log.min_free_disk"],

@@ -270,7 +270,8 @@ struct ProtocolTests {
             last = frame
         }
         #expect(pings > 0 && last == .close(3012))
-        #expect(await node.metrics.activeSessions == 1)
+        let metrics = await node.metrics
+        #expect(metrics.activeSessions == 1 && metrics.lastPong > 0)
         await node.stop()
     }
 

@@ -75,7 +75,7 @@ struct RedeliveryTests {
             #"{"channel":"jobs","cursor":"c","user":"","attempts":2,"cause":"timeout","pub":{"data":1,"offset":1"#
         #expect(await letters(node).map { $0.hasPrefix(start) } == [true, false])
         let metrics = await node.metrics
-        #expect(metrics.redeliveries == 2 && metrics.deadLetters == 2)
+        #expect(metrics.redeliveries == 2 && metrics.deadLetters == 2 && metrics.acknowledged == 0)
         await node.stop()
     }
 

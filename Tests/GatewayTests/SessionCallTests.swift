@@ -186,7 +186,10 @@ struct SessionCallTests {
         }
         let node = try await start()
         let url = try #require(HTTPURL("http://127.0.0.1:\(backend.port)/rpc"))
-        await node.onLoop { _, shard in shard.edge.procedures = try? BackendProcedures(url, apiKey: "k", on: shard.loop)
+        let other = try #require(HTTPURL("http://127.0.0.1:\(backend.port)/pay"))
+        await node.onLoop { _, shard in
+            shard.edge.procedures[[]] = try? BackendProcedures(url, apiKey: "k", on: shard.loop)
+            shard.edge.procedures[ArraySlice("pay".utf8)] = try? BackendProcedures(other, apiKey: "k", on: shard.loop)
         }
         let (client, id) = try connect(node, "ann")
         #expect(
@@ -204,6 +207,10 @@ struct SessionCallTests {
         #expect(client.ask(#"{"id":6,"rpc":{"method":"stays"}}"#, id: 6).hasPrefix(#"{"id":6,"rpc":"#))
         #expect(client.ask(#"{"id":7,"rpc":{"method":"dies"}}"#, id: 7).contains("does not answer"))
         #expect(backend.received.count { $0.contains("dies") } == 2)
+        for method in ["pay:now", "pay", "payer:now"] {
+            _ = client.ask(#"{"id":8,"rpc":{"method":"\#(method)"}}"#, id: 8)
+        }
+        #expect(backend.received.suffix(3).map { $0.prefix(9) } == ["POST /pay", "POST /rpc", "POST /rpc"])
         await node.stop()
     }
 }

@@ -42,7 +42,7 @@ extension Partition {
         var (partition, chance) = (try Partition(), Xoshiro256(seed: seed))
         var model: [String: (value: String, deadline: Timestamp)] = [:]
         for step in 1...1500 {
-            let key = "k\(chance.below(300))"
+            let key = (chance.below(2) == 0 ? "k" : "keys that begin alike ") + "\(chance.below(150))"
             partition.now += chance.below(3)
             if chance.below(4) == 0 {
                 try partition.set(key, nil)

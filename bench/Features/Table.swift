@@ -26,15 +26,17 @@ struct Table: ParsableCommand {
         return ("device:\(id)", #"{"lat":38.\#(id),"lon":-9.\#(id),"battery":\#(10 + number % 90)}"#)
     }
 
-    /// Publishes with 256 messages in flight.
-    private func fill(_ room: String, count: Int, _ clients: [BlockingClient]) throws {
-        for start in stride(from: 0, to: count, by: 64 * clients.count) {
-            let parts = clients.indices.map { min(count, start + 64 * $0)..<min(count, start + 64 * ($0 + 1)) }
+    /// Publishes with `window` messages in flight per client. In the ordinary room, the key is part of the data.
+    private func fill(_ room: String, count: Int, _ clients: [BlockingClient], window: Int = 64) throws {
+        for start in stride(from: 0, to: count, by: window * clients.count) {
+            let parts = clients.indices.map { min(count, start + window * $0)..<min(count, start + window * ($0 + 1)) }
             for (client, part) in zip(clients, parts) where !part.isEmpty {
                 try client.send(
                     part.map(row).map { key, value in
-                        let fields = room == Table.keyed ? #""type":1,"key":"\#(key)","# : ""
-                        return #""publish":{"channel":"\#(room)",\#(fields)"data":\#(value)}"#
+                        let fields =
+                            room == Table.keyed
+                            ? #""type":1,"key":"\#(key)","data":\#(value)"# : #""data":["\#(key)",\#(value)]"#
+                        return #""publish":{"channel":"\#(room)",\#(fields)}"#
                     }
                 )
             }
@@ -98,17 +100,18 @@ struct Table: ParsableCommand {
         try fill(Table.keyed, count: keys, clients)
         let times = try (0..<5).map { _ in try Clock.milliseconds { try subscribe(try BlockingClient(node)) } }
         figures.add("a subscriber at another node has the table after", median(times) ?? 0, "ms")
-        let (rooms, count) = ([Table.keyed, Table.plain], 30_000)
-        var rates: [[Double]] = [[], []]
-        for round in 0..<rounds {
-            for turn in rooms.turns(in: round) {
-                rates[turn].append(
-                    Double(count) * 1000 / (try Clock.milliseconds { try fill(rooms[turn], count: count, clients) })
-                )
+        let rooms = [Table.keyed, Table.plain]
+        for (window, count) in [(1, 2000), (64, 30_000)] {
+            var rates: [[Double]] = [[], []]
+            for round in 0..<rounds {
+                for turn in rooms.turns(in: round) {
+                    let time = try Clock.milliseconds { try fill(rooms[turn], count: count, clients, window: window) }
+                    rates[turn].append(Double(count) * 1000 / time)
+                }
             }
+            figures.add("changes, \(window * clients.count) in flight", median(rates[0]) ?? 0, "per second")
+            figures.add("… divided by the publishes of an ordinary room", median(zip(rates[0], rates[1]).map(/)) ?? 0)
         }
-        figures.add("changes", median(rates[0]) ?? 0, "per second")
-        figures.add("… divided by the publishes of an ordinary room", median(zip(rates[0], rates[1]).map(/)) ?? 0)
         try output.finish(figures.report("table", ["keys": keys, "rounds": rounds]), Thresholds())
     }
 }
