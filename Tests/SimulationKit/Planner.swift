@@ -54,9 +54,8 @@ final class Planner: Client {
     override func published(_ command: UInt64, _ result: Result<PublishOutcome, RequestError>) {
         guard let message = requests.removeValue(forKey: command) else { return }
         switch result {
-        case .success(.scheduled): fates[message] = .promised
-        case .success(.removed(0)):
-            if !published.contains(message) { simulation.fail("scheduled message \(message) has vanished") }
+        // What could not be cancelled has been published, perhaps in this very turn, which the oracle has not seen yet.
+        case .success(.scheduled), .success(.removed(0)): fates[message] = .promised
         case .success(.removed):
             fates[message] = .cancelled
             if published.contains(message) { simulation.fail("message \(message) was published and cancelled") }

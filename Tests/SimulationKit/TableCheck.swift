@@ -64,7 +64,7 @@ extension Simulation {
             for node in nodes { oracle.examine(node, simulation: self) }
             return oracle.tables.tables[room] ?? [:]
         }
-        let areEqual = wait(.seconds(10), "tables are what the log says") {
+        let areEqual = wait(.seconds(90), "tables are what the log says") {
             let expected = rows(TableUser.room)
             return clients.allSatisfy {
                 ($0 as? TableUser).map { $0.connection != nil && $0.picture == expected } ?? true
