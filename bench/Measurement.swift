@@ -89,6 +89,9 @@ struct Measurement: Codable, Equatable, Sendable {
 
     var isRedis: Bool { target == "redis" }
 
+    /// True for the servers that are only there for comparison, to which no goal or threshold applies.
+    var isPeer: Bool { isRedis || target == Peer.valkey }
+
     var successRate: Double? {
         guard let attempted, attempted > 0, let failed else { return nil }
         return 1 - Double(failed) / Double(attempted)

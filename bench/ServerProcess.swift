@@ -122,20 +122,22 @@ final class ServerProcess {
     }
 
     /// Returns the resident memory (VmRSS) in bytes.
-    func residentBytes() -> UInt64 { kibibytes("VmRSS:", in: "/proc/\(pid)/status") * 1024 }
+    func residentBytes() -> UInt64 { Self.residentBytes(of: pid) }
+
+    static func residentBytes(of pid: pid_t) -> UInt64 { kibibytes("VmRSS:", in: "/proc/\(pid)/status") * 1024 }
 
     /// Returns the proportional memory (Pss) in bytes, in which shared pages count partially.
-    func proportionalBytes() -> UInt64 { kibibytes("Pss:", in: "/proc/\(pid)/smaps_rollup") * 1024 }
+    func proportionalBytes() -> UInt64 { Self.kibibytes("Pss:", in: "/proc/\(pid)/smaps_rollup") * 1024 }
 
     /// Without the pages of the program and its libraries.
-    func ownBytes() -> UInt64 { kibibytes("RssAnon:", in: "/proc/\(pid)/status") * 1024 }
+    func ownBytes() -> UInt64 { Self.kibibytes("RssAnon:", in: "/proc/\(pid)/status") * 1024 }
 
     func descriptorCount() -> Int {
         (try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").count) ?? 0
     }
 
-    private func kibibytes(_ field: String, in path: String) -> UInt64 {
-        guard pid > 0, let text = try? String(contentsOfFile: path, encoding: .utf8) else { return 0 }
+    private static func kibibytes(_ field: String, in path: String) -> UInt64 {
+        guard let text = try? String(contentsOfFile: path, encoding: .utf8) else { return 0 }
         for line in text.split(separator: "\n") where line.hasPrefix(field) {
             return line.split(whereSeparator: { $0 == " " || $0 == "\t" }).dropFirst().first.flatMap { UInt64($0) } ?? 0
         }

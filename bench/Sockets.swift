@@ -75,9 +75,9 @@ func connectNonBlocking(host: String = loopbackHost, port: UInt16, source: UInt8
         0
     )
     guard descriptor >= 0 else { throw BenchError("no socket: \(lastError())") }
-    var on: Int32 = 1
-    setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
+    sendWithoutDelay(descriptor)
     if source != 1 {
+        var on: Int32 = 1
         // The port is chosen only when the socket connects, so that each source address has its own range of ports.
         let bindAddressNoPort: Int32 = 24
         setsockopt(descriptor, Int32(IPPROTO_IP), bindAddressNoPort, &on, socklen_t(MemoryLayout<Int32>.size))
@@ -90,6 +90,12 @@ func connectNonBlocking(host: String = loopbackHost, port: UInt16, source: UInt8
         throw BenchError("\(host):\(port): \(error)")
     }
     return descriptor
+}
+
+/// Switches Nagle's algorithm off.
+func sendWithoutDelay(_ descriptor: Int32) {
+    var on: Int32 = 1
+    setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
 }
 
 func lastError() -> String { String(cString: strerror(errno)) }

@@ -13,7 +13,7 @@ struct Thresholds: Equatable {
     /// Losses, duplicates and reordering always count. A limit for which nothing was measured counts as broken, too, so
     /// that a check cannot pass without a measurement.
     func breaches(of measurements: [Measurement]) -> [String] {
-        let ours = measurements.filter { !$0.isRedis }
+        let ours = measurements.filter { !$0.isPeer }
         var breaches: [String] = []
         for line in ours {
             guard let delivery = line.delivery, !delivery.isClean else { continue }

@@ -94,12 +94,16 @@ final class VencejoCluster {
     /// Returns the port for Redis clients of a node that does not own the keys. In a cluster of one node, returns that
     /// node's port.
     func respPortBesideKeys() throws -> UInt16 {
-        guard file.nodes.count > 1 else { return file.nodes[0].respPort }
+        file.nodes[file.nodes.count > 1 ? (try ownerOfKeys() + 1) % file.nodes.count : 0].respPort
+    }
+
+    /// Returns the index of the node that owns the keys.
+    func ownerOfKeys() throws -> Int {
         let deadline = Clock.now() + 10_000_000_000
         while Clock.now() < deadline {
             // The partitions of keys are numbered after those of rooms.
             if let owner = AdminPort.owner(of: file.partitions, asking: file.nodes[0], nodes: file.nodes.map(\.id)) {
-                return file.nodes[(owner + 1) % file.nodes.count].respPort
+                return owner
             }
             Clock.sleep(milliseconds: 50)
         }

@@ -25,6 +25,12 @@ final class BackgroundTask<Value: Sendable>: Sendable {
         return try outcome.get()
     }
 
+    /// Sleeps until the task is done, and returns its result.
+    func wait() throws -> Value {
+        while !isDone { Clock.sleep(milliseconds: 2) }
+        return try value()
+    }
+
     /// Continues the load until the task is done, and returns its result.
     func wait(_ load: FailoverLoad, seconds: Double = 60) throws -> Value {
         load.run(seconds: seconds) { isDone }

@@ -4,7 +4,7 @@ import Histogram
 /// Compares the shim of one node with redis-server.
 struct RedisCommands: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "redis",
+        commandName: "commands",
         abstract: "Measures Redis commands at one node's shim and at redis-server with appendonly, fsync every second.",
         discussion: """
             GET finds its key, GET-MISS does not, HGETALL reads the record itself: cache hit, miss and direct. \
@@ -35,6 +35,7 @@ struct RedisCommands: ParsableCommand {
     @Option(help: "Messages in flight in the Pub/Sub load.")
     var inFlight = 64
     @OptionGroup var servers: ServerOptions
+    @OptionGroup var valkey: ValkeyOptions
     @OptionGroup var beside: BesideOptions
     @OptionGroup var output: OutputOptions
     @OptionGroup var limits: ThresholdOptions
@@ -98,10 +99,9 @@ struct RedisCommands: ParsableCommand {
             )
         }
         var targets: [Target] = []
-        if servers.redisIsMissing == nil {
-            let binary = findExecutable(servers.redisServer)!
-            let redis = try RedisServer(binary: binary, workspace: workspace, isAppendOnly: true)
-            targets.append(Target(label: "redis", servers: [redis.server], port: redis.port))
+        for peer in try valkey.peers(servers) {
+            let redis = try RedisServer(binary: peer.binary, workspace: workspace, name: peer.name, isAppendOnly: true)
+            targets.append(Target(label: peer.name, servers: [redis.server], port: redis.port))
         }
         for (program, cluster) in zip(programs, clusters) {
             let port = try cluster.respPortBesideKeys()
@@ -155,6 +155,7 @@ struct RedisCommands: ParsableCommand {
         progress.finish()
         for cluster in clusters { cluster.stop() }
         compareToRedis(&measurements)
+        let ours = measurements.filter { !$0.isPeer }
         var report = BenchmarkReport(
             benchmark: "redis",
             machine: describeMachine(),
@@ -164,7 +165,7 @@ struct RedisCommands: ParsableCommand {
                 .init(name: "rounds", value: "\(rounds)"),
             ],
             measurements: measurements,
-            goals: Goal.ofShim(measurements, depths: try depths(), subscribers: subscribers, inFlight: inFlight)
+            goals: Goal.ofShim(ours, depths: try depths(), subscribers: subscribers, inFlight: inFlight)
         )
         report.breaches += report.goals.filter { $0.isMet == false }.map { "\($0.name): \($0.required); \($0.remarks)" }
         if errors > 0 { report.breaches.append("\(errors) commands were answered by an error") }

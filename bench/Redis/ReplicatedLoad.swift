@@ -1,0 +1,106 @@
+import Foundation
+
+/// A command as `redis-benchmark -t` sends it, with a value of 32 bytes.
+enum BenchmarkCommand: String, CaseIterable {
+    case get = "GET"
+    case set = "SET"
+    case incr = "INCR"
+    case lpush = "LPUSH"
+    case hset = "HSET"
+    case sadd = "SADD"
+    case zadd = "ZADD"
+
+    private static let value = String(repeating: "x", count: 32)
+
+    /// How many different numbers are drawn. Every write has to change something, because Redis neither logs nor
+    /// replicates an SADD of a member that is there already.
+    var range: Int { self == .sadd ? 1_000_000_000 : 1000 }
+
+    /// `number` is called for each place that gets a random number.
+    func words(_ number: () -> String) -> [String] {
+        switch self {
+        case .get, .set: [rawValue, "key:\(number())"] + (self == .set ? [Self.value] : [])
+        case .incr: [rawValue, "counter:\(number())"]
+        case .lpush: [rawValue, "growing", Self.value]
+        case .hset: [rawValue, "myhash", "element:\(number())", Self.value]
+        case .sadd: [rawValue, "growing", "element:\(number())"]
+        case .zadd: [rawValue, "myzset", number(), "element:\(number())"]
+        }
+    }
+
+    /// Returns the command with random numbers.
+    func drawn() -> RedisBatch {
+        RedisBatch(words { Self.padded(.random(in: 0..<range)) }, replyLines: self == .get ? 2 : 1)
+    }
+
+    /// The commands that write the keys which GET reads.
+    static var preparation: [RedisBatch] {
+        RedisBatch.batches(count: get.range) { number in set.words { padded(number) } }
+    }
+
+    /// Deletes the list or set that a round has filled, so that each round begins alike.
+    static let cleanUp = RedisBatch(["DEL", "growing"])
+
+    /// Writes a number with twelve digits, as redis-benchmark does.
+    static func padded(_ number: Int) -> String { String(String(1_000_000_000_000 + number).dropFirst()) }
+}
+
+/// How many clients send commands, and what is measured.
+enum ReplicatedLoad: String, CaseIterable {
+    case single
+    case many
+    case pipelined
+
+    var title: String {
+        switch self {
+        case .single: "One connection: p50 in microseconds"
+        case .many: "50 connections: commands per second"
+        case .pipelined: "50 connections with 16 commands in a pipeline: commands per second"
+        }
+    }
+
+    /// The goal for Vencejo's figure divided by that of a Redis master.
+    func goal(_ command: BenchmarkCommand, at place: ReplicatedStore.Place) -> Bound? {
+        switch (self, place) {
+        case (.single, .owner): .atMost(command == .get ? 1.2 : 1.6)
+        case (.single, .other): .atMost(command == .get ? 2 : 2.2)
+        case (.many, .other): .atLeast(1.1)
+        case (.pipelined, .other): .atLeast(1.5)
+        case (_, .owner): nil
+        }
+    }
+
+    /// Puts the load on a server for about `seconds`, and returns the figure of the title. `earlier` is the figure of
+    /// the last round, which tells how many commands redis-benchmark has to send to take that long.
+    func measure(_ command: BenchmarkCommand, port: UInt16, seconds: Double, earlier: Double?) throws -> Double {
+        let pipe = try RedisPipe(port: port)
+        let figure: Double
+        if self == .single {
+            // Each command is made before its time is taken.
+            figure = try Timings(seconds: seconds, prepare: command.drawn, pipe.exchange).microseconds(0.5)
+        } else {
+            let expected = try earlier ?? rate(command, port: port, count: 2000 * depth)
+            figure = try rate(command, port: port, count: max(50 * depth, Int(expected * seconds)))
+        }
+        try pipe.exchange(BenchmarkCommand.cleanUp)
+        return figure
+    }
+
+    private var depth: Int { self == .pipelined ? 16 : 1 }
+
+    private func rate(_ command: BenchmarkCommand, port: UInt16, count: Int) throws -> Double {
+        let options = "-h \(loopbackHost) -p \(port) -c 50 -P \(depth) -n \(count) -r \(command.range) --csv"
+        let output = try SystemTool.run(
+            ["timeout", "300", "redis-benchmark"] + options.components(separatedBy: " ")
+                + command.words { "__rand_int__" }
+        )
+        guard let rate = Self.rate(inCSV: output) else { throw BenchError("redis-benchmark has no rate: \(output)") }
+        return rate
+    }
+
+    /// Reads the second field of the last line. It is "inf" if a run took less than a millisecond.
+    static func rate(inCSV output: String) -> Double? {
+        let fields = output.split(separator: "\n").last?.components(separatedBy: "\",\"") ?? []
+        return fields.dropFirst().first.flatMap { Double($0) }.flatMap { $0.isFinite && $0 > 0 ? $0 : nil }
+    }
+}

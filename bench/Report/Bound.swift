@@ -1,0 +1,42 @@
+/// The goal for one figure of a table.
+enum Bound: Equatable {
+    case atMost(Double)
+    case atLeast(Double)
+
+    func admits(_ value: Double) -> Bool {
+        switch self {
+        case .atMost(let limit): value <= limit
+        case .atLeast(let limit): value >= limit
+        }
+    }
+
+    var text: String {
+        switch self {
+        case .atMost(let limit): "<= \(format(limit))"
+        case .atLeast(let limit): ">= \(format(limit))"
+        }
+    }
+}
+
+/// Judges the figures of a report whose tables have the goal beside each figure.
+struct Verdicts {
+    private var judged = 0
+    private var missed = 0
+
+    /// Returns the cells for the goal and the verdict. A goal for which nothing was measured is not missed.
+    mutating func cells(_ value: Double?, _ bound: Bound?, unit: String) -> [String] {
+        guard let bound else { return ["", ""] }
+        let goal = "\(bound.text) \(unit)"
+        guard let value else { return [goal, "not measured"] }
+        judged += 1
+        if !bound.admits(value) { missed += 1 }
+        return [goal, bound.admits(value) ? "met" : "not met"]
+    }
+
+    var breaches: [String] { missed == 0 ? [] : ["target missed: \(missed) of \(judged) goals are not met"] }
+}
+
+/// Returns the median of the ratios of each round's two values, which a drift of the machine's speed does not affect.
+func medianRatio(_ values: [Double], _ others: [Double]) -> Double? {
+    median(zip(values, others).filter { $1 > 0 }.map { $0 / $1 })
+}

@@ -1,0 +1,24 @@
+/// The exact times of an operation that was repeated. A histogram's steps of 1 µs would be too coarse for loopback.
+struct Timings {
+    private let sorted: [UInt64]
+
+    /// Repeats `operation` for `seconds`, and at least once. The time that `prepare` takes for its input is left out.
+    init<Input>(seconds: Double, prepare: () -> Input, _ operation: (Input) throws -> Void) rethrows {
+        var times: [UInt64] = []
+        let end = Clock.now() + UInt64(seconds * 1e9)
+        var now: UInt64
+        repeat {
+            let input = prepare()
+            let start = Clock.now()
+            try operation(input)
+            now = Clock.now()
+            times.append(now - start)
+        } while now < end
+        sorted = times.sorted()
+    }
+
+    var count: Int { sorted.count }
+
+    /// The time in microseconds that this share (0 to 1) of the repetitions did not exceed.
+    func microseconds(_ share: Double) -> Double { Double(sorted[Int(Double(count - 1) * share)]) / 1000 }
+}
