@@ -15,7 +15,8 @@ struct Bench: ParsableCommand {
             """,
         subcommands: [
             Fanout.self, Encodings.self, Propagation.self, Publish.self, Failover.self, Faults.self, Idle.self,
-            Admission.self, RedisBenchmarks.self, Compare.self, Scale.self, Hot.self, Rooms.self, Backup.self,
+            Admission.self, RedisBenchmarks.self, Floor.self, Compare.self, Scale.self, Hot.self, Rooms.self,
+            Backup.self,
             Presence.self, Table.self, Schedule.self, List.self,
         ]
     )

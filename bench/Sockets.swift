@@ -92,6 +92,25 @@ func connectNonBlocking(host: String = loopbackHost, port: UInt16, source: UInt8
     return descriptor
 }
 
+/// Returns the two ends of a TCP connection on loopback. Both block, and send without delay.
+func connectedPair() throws -> (near: Int32, far: Int32) {
+    let port = try freePorts(count: 1)[0]
+    let listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
+    guard listener >= 0 else { throw BenchError("no socket: \(lastError())") }
+    defer { close(listener) }
+    guard withSocketAddress(loopback(port: port), { bind(listener, $0, $1) }) == 0, listen(listener, 1) == 0 else {
+        throw BenchError("cannot listen on loopback: \(lastError())")
+    }
+    let near = try connectBlocking(port: port, timeoutMilliseconds: 10_000)
+    let far = accept(listener, nil, nil)
+    guard far >= 0 else {
+        defer { close(near) }
+        throw BenchError("cannot accept on loopback: \(lastError())")
+    }
+    for descriptor in [near, far] { sendWithoutDelay(descriptor) }
+    return (near, far)
+}
+
 /// Switches Nagle's algorithm off.
 func sendWithoutDelay(_ descriptor: Int32) {
     var on: Int32 = 1

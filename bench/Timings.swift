@@ -2,15 +2,14 @@
 struct Timings {
     private let sorted: [UInt64]
 
-    /// Repeats `operation` for `seconds`, and at least once. The time that `prepare` takes for its input is left out.
-    init<Input>(seconds: Double, prepare: () -> Input, _ operation: (Input) throws -> Void) rethrows {
+    /// Repeats `operation`, which gets the number of the repetition, for `seconds` and at least once.
+    init(seconds: Double, _ operation: (Int) throws -> Void) rethrows {
         var times: [UInt64] = []
         let end = Clock.now() + UInt64(seconds * 1e9)
         var now: UInt64
         repeat {
-            let input = prepare()
             let start = Clock.now()
-            try operation(input)
+            try operation(times.count)
             now = Clock.now()
             times.append(now - start)
         } while now < end

@@ -8,8 +8,8 @@ final class BlockingClient {
     private var messages: ArraySlice<ArraySlice<UInt8>> = []
     private var lastCommand = 0
 
-    init(_ node: ClusterFile.Node, user: String = "") throws {
-        descriptor = try connectBlocking(port: node.gatewayPort, timeoutMilliseconds: 10_000)
+    init(_ node: ClusterFile.Node, user: String = "", timeoutMilliseconds: Int = 10_000) throws {
+        descriptor = try connectBlocking(port: node.gatewayPort, timeoutMilliseconds: timeoutMilliseconds)
         var request: [UInt8] = []
         let target = "/connection/websocket" + (user.isEmpty ? "" : "?user=\(user)")
         _ = ClientHandshake.appendRequest(host: "localhost", target: target, nonce: Array(0..<16), to: &request)

@@ -4,8 +4,8 @@ import ArgumentParser
 struct RedisBenchmarks: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "redis",
-        abstract: "Measures the key store beside redis-server and Valkey: commands, three nodes, memory, neighbours.",
-        subcommands: [RedisCommands.self, Replicated.self, Memory.self],
+        abstract: "Measures the key store beside redis-server and Valkey.",
+        subcommands: [RedisCommands.self, Replicated.self, Memory.self, Neighbours.self, Cache.self],
         defaultSubcommand: RedisCommands.self
     )
 }

@@ -36,8 +36,13 @@ final class RedisPipe {
     private let descriptor: Int32
     private let buffer: UnsafeMutableRawPointer
 
-    init(port: UInt16) throws {
-        descriptor = try connectBlocking(port: port, timeoutMilliseconds: 60_000)
+    convenience init(port: UInt16) throws {
+        self.init(descriptor: try connectBlocking(port: port, timeoutMilliseconds: 60_000))
+    }
+
+    /// Takes a connected socket over.
+    init(descriptor: Int32) {
+        self.descriptor = descriptor
         buffer = .allocate(byteCount: Self.capacity, alignment: 16)
         sendWithoutDelay(descriptor)
     }

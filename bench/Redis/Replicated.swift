@@ -32,8 +32,8 @@ struct Replicated: ParsableCommand {
 
     func validate() throws {
         guard (1...64).contains(threads ?? 1) else { throw ValidationError("--threads is 1 to 64") }
-        guard rounds > 0, (0.01...60).contains(seconds) else {
-            throw ValidationError("--rounds is at least 1, --seconds 0.01 to 60")
+        guard rounds > 0, (0.01...10).contains(seconds) else {
+            throw ValidationError("--rounds is at least 1, --seconds 0.01 to 10")
         }
     }
 

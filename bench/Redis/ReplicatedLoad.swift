@@ -28,9 +28,15 @@ enum BenchmarkCommand: String, CaseIterable {
         }
     }
 
-    /// Returns the command with random numbers.
-    func drawn() -> RedisBatch {
-        RedisBatch(words { Self.padded(.random(in: 0..<range)) }, replyLines: self == .get ? 2 : 1)
+    /// Sends one command after the other for `seconds`. They are made beforehand, because a pause between them would
+    /// let the servers catch up.
+    func timings(seconds: Double, on pipe: RedisPipe) throws -> Timings {
+        // An SADD or ZADD that is repeated changes nothing, so there are more of them than one connection can send.
+        let count = self == .sadd || self == .zadd ? Int(seconds * 100_000) : range
+        let commands = RedisBatch.batches(count: count, size: 1, replyLines: self == .get ? 2 : 1) { _ in
+            words { Self.padded(.random(in: 0..<range)) }
+        }
+        return try Timings(seconds: seconds) { try pipe.exchange(commands[$0 % count]) }
     }
 
     /// The commands that write the keys which GET reads.
@@ -76,8 +82,7 @@ enum ReplicatedLoad: String, CaseIterable {
         let pipe = try RedisPipe(port: port)
         let figure: Double
         if self == .single {
-            // Each command is made before its time is taken.
-            figure = try Timings(seconds: seconds, prepare: command.drawn, pipe.exchange).microseconds(0.5)
+            figure = try command.timings(seconds: seconds, on: pipe).microseconds(0.5)
         } else {
             let expected = try earlier ?? rate(command, port: port, count: 2000 * depth)
             figure = try rate(command, port: port, count: max(50 * depth, Int(expected * seconds)))

@@ -42,7 +42,7 @@ struct ReplicatedStore {
     /// Starts three nodes of each program, and returns a store for each program and place.
     static func start(_ programs: [Program], at places: [Place], threads: Int?, _ workspace: Workspace) throws -> [Self]
     {
-        let clusters = try VencejoCluster.threeNodes(of: programs, threads: threads, workspace)
+        let clusters = try VencejoCluster.threeNodes("keys", of: programs, threads: threads, workspace)
         return zip(programs, clusters).flatMap { program, cluster in
             places.map { Self(name: program.label("vencejo"), place: $0, servers: .vencejo(cluster)) }
         }
@@ -67,10 +67,12 @@ struct ReplicatedStore {
 
 extension VencejoCluster {
     /// Starts a cluster for Redis clients of each program, and waits until the nodes have agreed on a feature level.
-    static func threeNodes(of programs: [Program], threads: Int?, _ workspace: Workspace) throws -> [VencejoCluster] {
+    static func threeNodes(_ name: String, of programs: [Program], threads: Int?, _ workspace: Workspace) throws
+        -> [VencejoCluster]
+    {
         let clusters = try programs.map { program in
             try VencejoCluster(
-                name: program.directory("keys"),
+                name: program.directory(name),
                 nodeCount: 3,
                 binary: program.binary,
                 workspace: workspace,
