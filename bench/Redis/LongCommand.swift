@@ -10,7 +10,6 @@ enum LongCommand: String, CaseIterable {
 
     /// Turns of the script's loop for each member. With a million, it stays below the limit of a script's instructions.
     private static let turns = 30
-    private static let unite = ["SUNIONSTORE", "union", "even", "odd"]
 
     func label(members: Int) -> String {
         switch self {
@@ -25,28 +24,31 @@ enum LongCommand: String, CaseIterable {
 
     /// The commands that write the keys into an empty store.
     func filling(members: Int) -> [RedisBatch] {
-        func inParts(_ head: [String], _ numbers: [Int], _ words: (Int) -> [String]) -> [RedisBatch] {
-            stride(from: 0, to: numbers.count, by: 1000).map {
-                RedisBatch(head + numbers[$0..<min(numbers.count, $0 + 1000)].flatMap(words))
-            }
-        }
         switch self {
-        case .ping, .script: return []
-        case .keys: return inParts(["MSET"], Array(0..<members)) { ["key:\($0)", "1"] }
-        case .wholeHash: return inParts(["HSET", "hash"], Array(0..<members)) { ["field:\($0)", "value"] }
-        case .union, .unlink:
-            return ["even", "odd"].enumerated().flatMap { first, key in
-                inParts(["SADD", key], Array(stride(from: first, to: members, by: 2))) { ["member:\($0)"] }
-            }
+        case .ping, .script, .unlink: []
+        case .keys: Self.inParts(["MSET"], 0..<members) { ["key:\($0)", "1"] }
+        case .wholeHash: Self.inParts(["HSET", "hash"], 0..<members) { ["field:\($0)", "value"] }
+        case .union: Self.set("lower", 0..<members / 2) + Self.set("upper", members / 2..<members)
         }
     }
 
     /// The commands that let each round begin with the same keys.
-    var preparation: [RedisBatch] {
+    func preparation(members: Int) -> [RedisBatch] {
         switch self {
         case .union: [RedisBatch(["DEL", "union"])]
-        case .unlink: [RedisBatch(Self.unite)]
+        case .unlink: Self.set("set", 0..<members)
         case .ping, .script, .keys, .wholeHash: []
+        }
+    }
+
+    private static func set(_ key: String, _ numbers: Range<Int>) -> [RedisBatch] {
+        inParts(["SADD", key], numbers) { ["member:\($0)"] }
+    }
+
+    /// Returns short commands, so that the preparation does not disturb the cluster itself.
+    private static func inParts(_ head: [String], _ numbers: Range<Int>, _ words: (Int) -> [String]) -> [RedisBatch] {
+        stride(from: numbers.lowerBound, to: numbers.upperBound, by: 1000).map {
+            RedisBatch(head + ($0..<min(numbers.upperBound, $0 + 1000)).flatMap(words))
         }
     }
 
@@ -56,9 +58,9 @@ enum LongCommand: String, CaseIterable {
         case .script:
             RedisBatch(["EVAL", "local n = 0 for i = 1, \(Self.turns * members) do n = n + 1 end return n", "0"])
         case .keys: RedisBatch(["KEYS", "*"], replyLines: 1 + 2 * members)
-        case .union: RedisBatch(Self.unite)
+        case .union: RedisBatch(["SUNIONSTORE", "union", "lower", "upper"])
         case .wholeHash: RedisBatch(["HGETALL", "hash"], replyLines: 1 + 4 * members)
-        case .unlink: RedisBatch(["UNLINK", "union"])
+        case .unlink: RedisBatch(["UNLINK", "set"])
         }
     }
 }

@@ -113,7 +113,7 @@ struct Neighbours: ParsableCommand {
     }
 
     private func measure(_ command: LongCommand, _ cluster: VencejoCluster) throws -> Round {
-        try RedisPipe(port: cluster.respPortBesideKeys()).exchange(command.preparation)
+        try RedisPipe(port: cluster.respPortBesideKeys()).exchange(command.preparation(members: members))
         awaitCalm(cluster)
         let owner = try cluster.ownerOfKeys()
         let nodes = (0..<3).map { cluster.file.nodes[(owner + $0) % 3] }
@@ -138,13 +138,15 @@ struct Neighbours: ParsableCommand {
         )
     }
 
-    /// Waits, for ten seconds at most, until the nodes are nearly idle and no leadership is on its way back.
+    /// Waits, for half a minute at most, until the nodes are nearly idle and each partition has its preferred owner.
+    /// Otherwise, leaderships that return after the last round's elections would count for this one.
     private func awaitCalm(_ cluster: VencejoCluster) {
-        for _ in 0..<20 {
-            let (leaders, time) = (OwnershipCount(cluster.file.nodes), cluster.processorMicroseconds().reduce(0, +))
+        for _ in 0..<60 {
+            let time = cluster.processorMicroseconds().reduce(0, +)
             Clock.sleep(milliseconds: 500)
             let isIdle = cluster.processorMicroseconds().reduce(0, +) < time + 100_000
-            if isIdle, OwnershipCount(cluster.file.nodes).since(leaders) == 0 { return }
+            guard isIdle, let status = NodeStatus.ask(cluster.file.nodes[0]) else { continue }
+            if status.partitions.allSatisfy({ $0.owner == $0.replicas.first }) { return }
         }
     }
 }

@@ -1,0 +1,78 @@
+import Effort
+import Foundation
+import RedisProcess
+import Testing
+
+extension RealProcesses {
+    /// The benchmarks of the key store as an operator starts them, small.
+    @Suite struct BenchKeyStoreTests {
+        private func run(_ command: String) async throws -> BenchProgram.Report {
+            let result = try await BenchProgram.run(command.split(separator: " ").map(String.init), within: 150)
+            #expect(result.report.faults.isEmpty, "\(result.lines.suffix(20))")
+            return result.report
+        }
+
+        @Test(
+            "three nodes are compared with a master and its replicas, at the owner and at another node",
+            .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
+            .timeLimit(.minutes(3))
+        )
+        func replicated() async throws {
+            let report = try await run("redis replicated --commands ZADD --rounds 1 --seconds 0.05 --no-valkey")
+            #expect(report.details.count == 3)
+            for table in report.details {
+                #expect(table.rows.map { $0[1] } == ["owner", "other"])
+                for row in 0..<2 { #expect(report.number(table.title, "/ redis", row: row) ?? 0 > 0) }
+            }
+        }
+
+        @Test(
+            "every data set is written and deleted, and the servers grow by it",
+            .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
+            .timeLimit(.minutes(3))
+        )
+        func memory() async throws {
+            let report = try await run("redis memory --scale 0.005 --wait 0.1 --no-valkey")
+            #expect(report.details.first?.rows.count == 14)
+            for row in 0..<14 {
+                let used = try #require(report.number("Growth", "used_memory MiB", row: row))
+                let left = try #require(report.number("Growth", "deleted: used MiB", row: row))
+                #expect(used > 0 && left < used, "\(report.cell("Growth", row: row))")
+            }
+        }
+
+        @Test("a write costs every node time and a write to its log", .timeLimit(.minutes(3)))
+        func floor() async throws {
+            let report = try await run("floor --rounds 1 --seconds 0.3 --no-redis --no-valkey")
+            for row in 0..<2 { #expect(report.number("Latency", "/ floor", row: row) ?? 0 > 0) }
+            for row in 0..<6 {
+                #expect(report.number("Costs", "CPU us", row: row) ?? 0 > 0)
+                #expect(report.number("Costs", "bytes written", row: row) ?? 0 > 32)
+            }
+        }
+
+        @Test("rooms are watched at all nodes during each long command", .thorough, .timeLimit(.minutes(3)))
+        func neighbours() async throws {
+            let report = try await run("redis neighbours --members 2500 --rounds 1 --linger 0.1")
+            for row in 0..<6 {
+                // A publisher pauses for 2 ms, so no silence is shorter.
+                for column in ["at owner", "at client's node", "at third node"] {
+                    #expect(report.number("Milliseconds", column, row: row) ?? 0 >= 2)
+                }
+            }
+        }
+
+        @Test(
+            "a miss of the cache takes longer than a hit",
+            .enabled(if: FileManager.default.fileExists(atPath: "/usr/lib/postgresql"), "needs PostgreSQL"),
+            .thorough,
+            .timeLimit(.minutes(3))
+        )
+        func cache() async throws {
+            let report = try await run("redis cache --rounds 1 --seconds 0.1 --no-redis --no-valkey")
+            #expect((0..<3).map { report.cell("Latency", row: $0).dropFirst().first } == ["direct", "hit", "miss"])
+            let hit = try #require(report.number("Latency", "p50", row: 1))
+            #expect(report.number("Latency", "p50", row: 2) ?? 0 > hit)
+        }
+    }
+}
