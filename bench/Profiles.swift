@@ -108,7 +108,15 @@ struct List: ParsableCommand {
                     "longest silences, one history, nothing lost",
                 ],
                 ["idle", "N idle connections, then a burst to each", "memory per connection, before and after"],
-                ["redis", "Redis commands and Pub/Sub at one node's shim", "rate and CPU each, beside redis-server"],
+                [
+                    "redis commands", "Redis commands and Pub/Sub at one node's shim",
+                    "rate and CPU each, beside redis-server",
+                ],
+                ["redis replicated", "Redis commands on 3 nodes", "p50 and rate, beside a master with two replicas"],
+                ["redis memory", "many small keys of each type", "bytes per key, beside redis-server and Valkey"],
+                ["redis neighbours", "long Redis commands on 3 nodes", "longest silence of rooms, new leaders"],
+                ["redis cache", "a cache in front of PostgreSQL", "latency of a hit, a miss and a direct query"],
+                ["floor", "one SET at a time on 3 nodes", "costs at each node, beside bare round trips and syncs"],
                 [
                     "scale", "resumes at the same node and elsewhere, an overloaded node, one partition and all",
                     "the scalability table: connections, msgs/s, p95/p99",

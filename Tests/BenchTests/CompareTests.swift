@@ -391,14 +391,18 @@ struct ProfileTests {
             #expect(listed[2].contains("bench " + command.joined(separator: " ")))
             // Parses the options and validates them, as a run does first.
             let parsed = try Bench.parseAsRoot(command)
-            #expect(type(of: parsed).configuration.commandName ?? type(of: parsed)._commandName == command[0])
+            let named = try #require(Bench.configuration.subcommands.first { $0._commandName == command[0] })
+            #expect(type(of: parsed)._commandName == (named.configuration.defaultSubcommand ?? named)._commandName)
         }
     }
 
     @Test("every benchmark of the program is listed")
     func benchmarks() {
         let listed = Set(List.tables()[0].rows.map { $0[0] })
-        let there = Set(Bench.configuration.subcommands.map { $0._commandName }).subtracting(["list"])
-        #expect(listed == there)
+        let there = Bench.configuration.subcommands.flatMap { command -> [String] in
+            let (name, parts) = (command._commandName, command.configuration.subcommands)
+            return parts.isEmpty ? [name] : parts.map { "\(name) \($0._commandName)" }
+        }
+        #expect(listed == Set(there).subtracting(["list"]))
     }
 }
