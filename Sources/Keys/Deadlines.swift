@@ -9,9 +9,9 @@ struct Deadlines: Sendable {
     static let latest: Int64 = 1 << 46 - 1
 
     /// Scores are deadlines, which a `Double` holds exactly.
-    private var rows: SortedSetValue
+    private var rows: SortedTable
 
-    init(seed: UInt64) { rows = SortedSetValue(seed: seed) }
+    init(seed: UInt64) { rows = SortedTable(seed: seed) }
 
     var isEmpty: Bool { rows.isEmpty }
     var count: Int { rows.count }
@@ -20,6 +20,7 @@ struct Deadlines: Sendable {
     /// The last deadline, or 0.
     var last: Int64 { isEmpty ? 0 : Int64(rows.rows[count - 1].score) }
     var byteEstimate: Int { rows.byteEstimate }
+    var footprint: Int { rows.footprint }
 
     /// Returns true if a deadline is not after `now`.
     func hasDue(_ now: Int64) -> Bool { !isEmpty && first <= now }
@@ -48,7 +49,7 @@ struct Deadlines: Sendable {
     func encode(into writer: inout ByteWriter) { rows.encode(into: &writer) }
 
     init(from reader: inout ByteReader) throws(DecodeError) {
-        rows = try SortedSetValue(from: &reader)
+        rows = try SortedTable(from: &reader)
         for row in rows.all {
             guard let deadline = Int64(exactly: row.score), (1...Deadlines.latest).contains(deadline) else {
                 throw .malformed("deadlines")

@@ -44,19 +44,14 @@ extension Keyspace {
         guard RedisDump.isIntact(call[3], level: level) else {
             throw .message("ERR DUMP payload version or checksum are wrong")
         }
-        let value = try RedisDump.decode(
-            call[3],
-            configuration,
-            seed: SplitMix64.mix(seed ^ version &+ 1),
-            level: level
-        )
+        let value = try RedisDump.decode(call[3], configuration, seed: containerSeed, level: level)
         let isRemoved = remove(database, key)
         let (deadline, overflow) = time.addingReportingOverflow(isAbsolute || time == 0 ? 0 : now)
         if deadline != 0, overflow || deadline <= now {
             if isRemoved { notify(.generic, "del", database, key) }
             return reply.ok()
         }
-        store(database, key, value, expiresAt: deadline)
+        store(database, key, value.packed(within: packing) ?? value, expiresAt: deadline)
         if let slot = slot(database, key) {
             switch usedNow {
             case .time(let now):

@@ -25,7 +25,7 @@ extension Keyspace {
 
     func objectEncoding(_ call: Call, _ reply: inout RESPWriter) {
         guard let value = value(call) else { return reply.null() }
-        reply.bulk(value.encodingName(configuration))
+        reply.bulk(value.encodingName(configuration, level: level))
     }
 
     func objectFrequency(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
@@ -71,8 +71,8 @@ extension Keyspace {
             }
             index += 2
         }
-        guard let value = value(call) else { return reply.null() }
-        reply.integer(costs.key(call[2]) + costs.value(value))
+        guard let slot = slot(call.database, call[2]) else { return reply.null() }
+        reply.integer(databases[call.database].objects.byteCount(at: slot, costs))
     }
 }
 

@@ -213,17 +213,18 @@ private struct GeoMatch {
 extension GeoArea {
     /// Returns the members within the area, in the order in which Redis finds them. Only looks at those whose scores
     /// are in the area's cells. Stops at `limit` matches.
-    fileprivate func matches(in rows: SortedRows, limit: Int) -> [GeoMatch] {
+    fileprivate func matches(in rows: SortedSetValue, limit: Int) -> [GeoMatch] {
         struct Enough: Error {}
         var matches: [GeoMatch] = []
         for cell in cells {
             let scores = cell.scores
-            let first = rows.rank { $0.score < scores.lowerBound }
-            let end = rows.rank { $0.score < scores.upperBound }
+            let first = rows.rank { score, _ in score < scores.lowerBound }
+            let end = rows.rank { score, _ in score < scores.upperBound }
             do throws(Enough) {
-                try rows.forEach(first..<end) { (row) throws(Enough) in
-                    let position = GeoCell(score: row.score).center
+                try rows.forEach(first..<end) { (score, member) throws(Enough) in
+                    let position = GeoCell(score: score).center
                     guard let distance = distance(to: position) else { return }
+                    let row = SortedRows.Row(score: score, member: [UInt8](member))
                     matches.append(GeoMatch(row: row, position: position, distance: distance))
                     if matches.count >= limit { throw Enough() }
                 }
@@ -248,7 +249,7 @@ extension Keyspace {
         let limit = Int(search.count ?? .max)
         var matches: [GeoMatch] = []
         if let set, let area = search.area {
-            matches = area.matches(in: set.rows, limit: search.acceptsAny ? limit : .max)
+            matches = area.matches(in: set, limit: search.acceptsAny ? limit : .max)
         }
         let order =
             search.order.map {
@@ -260,7 +261,7 @@ extension Keyspace {
             for index in order { write(matches[index], search, unit, &reply) }
             return
         }
-        var scores = makeContainer(SortedSetValue.self).scores
+        var scores = KeyTable<Double>(seed: containerSeed)
         for index in order {
             let match = matches[index]
             scores.insert(match.row.member, search.storesDistances ? match.distance / unit : match.row.score)

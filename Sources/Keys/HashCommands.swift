@@ -100,7 +100,7 @@ enum HashCommands {
                 keys: [.key([.ro])],
                 summary: "Tells whether a field exists."
             ) { (keys, call, reply) throws(CommandError) in
-                reply.integer(try keys.hash(call)?[call[2]] == nil ? 0 : 1)
+                reply.integer(try keys.hash(call)?.withValue(of: call[2]) { _ in 1 } ?? 0)
             },
             Command(
                 "hkeys",
@@ -157,7 +157,7 @@ enum HashCommands {
                 keys: [.key([.ro])],
                 summary: "Returns the length of a field's value."
             ) { (keys, call, reply) throws(CommandError) in
-                reply.integer(try keys.hash(call)?[call[2]]?.count ?? 0)
+                reply.integer(try keys.hash(call)?.withValue(of: call[2]) { $0.count } ?? 0)
             },
             Command(
                 "hrandfield",
@@ -227,15 +227,14 @@ extension Keyspace {
     }
 
     mutating func hget(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
-        guard let value = try hash(call)?[call[2]] else { return reply.null() }
-        reply.bulk(value)
+        if try hash(call)?.withValue(of: call[2], { reply.bulk($0) }) == nil { reply.null() }
     }
 
     mutating func hmget(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         let hash = try hash(call)
         reply.array(call.count - 2)
         for field in call.arguments[2...] {
-            if let value = hash?[field] { reply.bulk(value) } else { reply.null() }
+            if hash?.withValue(of: field, { reply.bulk($0) }) == nil { reply.null() }
         }
     }
 

@@ -296,6 +296,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
 
     mutating func append(_ key: [UInt8], _ hash: UInt64, next: Int32, _ content: Chunk.Content) {
         if count >> Self.chunkBits == chunks.count {
+            if count > 0 { chunks.change(chunks.count - 1) { $0.trim() } }
             // Only a table that expects more entries has more buckets than entries here.
             chunks.append(Chunk(capacity: min(Self.chunkSize, max(0, heads.count - count))))
         }

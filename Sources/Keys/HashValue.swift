@@ -1,57 +1,65 @@
 import Primitives
 
-/// A hash. A small hash is an array of pairs in the order in which they were added, like Redis's listpacks. A hash that
-/// has exceeded the limits is a hash table, and remains one.
+/// A hash. A small hash is a listpack of fields and values in the order in which they were added, as in Redis. A hash
+/// that has exceeded the limits is a hash table, and remains one.
 package struct HashValue: ContainerValue {
     struct Pair: Sendable {
         let field: [UInt8]
         var value: [UInt8]
     }
 
-    private var pairs: [Pair] = []
+    private var pairs: Listpack
     /// Empty, or one table. The array serves as a box, which keeps the hash itself small.
-    private var table: [KeyTable<[UInt8]>] = []
+    private var table: [MemberTable] = []
     /// Empty, or the deadlines of fields. The array is a box too, so hashes without deadlines need no memory for them.
     private var deadlines: [Deadlines] = []
-    private let seed: UInt64
-    /// The size of all fields and values, in bytes.
-    private(set) var payload = 0
+    /// The size of the fields and values in the table, in bytes.
+    private var tableBytes = 0
 
-    package init(seed: UInt64) { self.seed = seed }
+    package init(seed: UInt64) { pairs = Listpack(.hash, seed: seed) }
+
+    package init?(_ packed: PackedBytes) {
+        guard packed.kind == .hash else { return nil }
+        pairs = Listpack(packed)
+    }
+
+    package var packedBytes: PackedBytes? { isCompact && deadlines.isEmpty ? pairs.bytes : nil }
+    package static func box(in value: Value) -> Boxed<HashValue>? {
+        if case .hash(let held) = value { held } else { nil }
+    }
+    package static func value(of box: Boxed<HashValue>) -> Value { .hash(box) }
 
     package var isEmpty: Bool { count == 0 }
-    package static func unwrap(_ value: Value) -> HashValue? {
-        if case .hash(let held) = value { held.content } else { nil }
-    }
-    package var wrapped: Value { .hash(Boxed(self)) }
-
-    package static func change<R>(
-        _ value: inout Value,
-        _ body: (inout HashValue) throws(CommandError) -> R
-    ) throws(CommandError) -> R? {
-        guard case .hash(var held) = value else { return nil }
-        // `held` must be the only reference, so that the hash changes in place.
-        value = .taken
-        defer { value = .hash(held) }
-        return try body(&held.content)
-    }
-
     package var isCompact: Bool { table.isEmpty }
-    package var count: Int { isCompact ? pairs.count : table[0].count }
-    /// The estimated memory of the hash. Fields and values are arrays, which have headers.
+    package var count: Int { isCompact ? pairs.count / 2 : table[0].count }
+    /// The size of all fields and values, in bytes.
+    var payload: Int { isCompact ? pairs.payload : tableBytes }
+    private var seed: UInt64 { isCompact ? pairs.bytes.seed : table[0].seed }
+
     package var byteEstimate: Int {
         payload + count * (isCompact ? 80 : 112) + 96 + (deadlines.isEmpty ? 0 : deadlines[0].byteEstimate)
     }
+
+    package var footprint: Int {
+        (isCompact ? pairs.footprint : MemberTable.footprint(count: count, payload: tableBytes))
+            + (deadlines.isEmpty ? 0 : deadlines[0].footprint + 4 * MemoryCosts.allocation)
+    }
+
     /// The encoding that `OBJECT ENCODING` reports.
     package var encoding: String { !isCompact ? "hashtable" : deadlines.isEmpty ? "listpack" : "listpackex" }
 
     // MARK: Fields
 
-    private func place(_ field: [UInt8]) -> Int? { pairs.firstIndex { $0.field == field } }
-
-    subscript(_ field: [UInt8]) -> [UInt8]? {
-        isCompact ? place(field).map { pairs[$0].value } : table[0][field]
+    /// Calls `body` with the value of a field. Returns nil if there is no such field.
+    func withValue<R>(of field: [UInt8], _ body: (BorrowedBytes) -> R) -> R? {
+        guard isCompact else {
+            return table.withUnsafeBufferPointer { MemberTable.withValue(of: field, in: $0[0], body) }
+        }
+        guard let index = pairs.find(field, inPairs: true) else { return nil }
+        return pairs.read { body($0[index + 1]) }
     }
+
+    subscript(_ field: [UInt8]) -> [UInt8]? { withValue(of: field) { [UInt8]($0) } }
 
     /// Sets a field. Returns true if it is new. Unless `keepsDeadline` is true, the field no longer expires.
     @discardableResult
@@ -64,29 +72,32 @@ package struct HashValue: ContainerValue {
         if !keepsDeadline { setDeadline(of: field, 0) }
         if isCompact {
             let bound = configuration.hashMaxListpackValue
-            let known = place(field)
+            let known = pairs.find(field, inPairs: true)
             if field.count > bound || value.count > bound
-                || (known == nil && pairs.count >= configuration.hashMaxListpackEntries)
+                || (known == nil && count >= configuration.hashMaxListpackEntries)
             {
                 convert()
             } else if let known {
-                payload += value.count - pairs[known].value.count
-                pairs[known].value = value
+                pairs.replace(known + 1..<known + 2, with: value)
                 return false
             } else {
-                payload += field.count + value.count
-                pairs.append(Pair(field: field, value: value))
+                field.withUnsafeBufferPointer { field in value.withUnsafeBufferPointer { append(field, $0) } }
                 return true
             }
         }
-        if let slot = table.withUnsafeBufferPointer({ KeyTable.find(field, in: $0[0]) }) {
-            payload += value.count - table[0][slot].count
-            table[0][slot] = value
-            return false
-        }
-        payload += field.count + value.count
-        table[0].insert(field, value)
-        return true
+        let known = table.withUnsafeBufferPointer { MemberTable.find(field, in: $0[0]) }
+        tableBytes += value.count + (known.map { -valueLength(at: $0) } ?? field.count)
+        let slot = known ?? table[0].insert(field, NoFacts())
+        table[0].setValue(value, at: slot)
+        return known == nil
+    }
+
+    private mutating func append(_ field: BorrowedBytes, _ value: BorrowedBytes) {
+        pairs.replace(pairs.count..<pairs.count, with: field, value)
+    }
+
+    private func valueLength(at slot: Int32) -> Int {
+        table.withUnsafeBufferPointer { $0[0].withValue(at: slot) { $0.count } }
     }
 
     /// Removes a field. Returns false if it does not exist.
@@ -96,22 +107,25 @@ package struct HashValue: ContainerValue {
     }
 
     private mutating func removePair(_ field: [UInt8]) -> Bool {
-        let value: [UInt8]
         if isCompact {
-            guard let place = place(field) else { return false }
-            value = pairs.remove(at: place).value
+            guard let index = pairs.find(field, inPairs: true) else { return false }
+            pairs.remove(index..<index + 2)
         } else {
-            guard let removed = table[0].remove(field) else { return false }
-            value = removed
+            guard let slot = table.withUnsafeBufferPointer({ MemberTable.find(field, in: $0[0]) }) else { return false }
+            tableBytes -= field.count + valueLength(at: slot)
+            table[0].remove(at: slot)
         }
-        payload -= field.count + value.count
         return true
     }
 
     private mutating func convert() {
-        var table = KeyTable<[UInt8]>(seed: seed)
-        for pair in pairs { table.insert(pair.field, pair.value) }
-        pairs = []
+        var table = MemberTable(seed: seed)
+        forEach { field, value in
+            let slot = table.insert([UInt8](field), NoFacts())
+            table.setValue([UInt8](value), at: slot)
+        }
+        tableBytes = pairs.payload
+        pairs = .unused
         self.table = [table]
     }
 
@@ -128,6 +142,7 @@ package struct HashValue: ContainerValue {
         if deadlines.isEmpty {
             if deadline == 0 { return }
             deadlines = [Deadlines(seed: seed)]
+            pairs.detach()
         }
         deadlines[0][field] = deadline
         if deadlines[0].isEmpty { deadlines = [] }
@@ -154,45 +169,41 @@ package struct HashValue: ContainerValue {
 
     // MARK: Walks
 
-    func forEach(_ body: (_ field: [UInt8], _ value: [UInt8]) -> Void) {
+    func forEach(_ body: (_ field: BorrowedBytes, _ value: BorrowedBytes) -> Void) {
         guard isCompact else {
-            return table[0].forEach { _, field, value in
-                body(field, value)
-                return true
+            let table = table[0]
+            for slot in 0..<Int32(table.count) {
+                table.withMember(at: slot) { field in table.withValue(at: slot) { body(field, $0) } }
+            }
+            return
+        }
+        pairs.read { elements in
+            var offset = 0
+            for index in stride(from: 0, to: elements.count, by: 2) {
+                body(elements.next(index, &offset), elements.next(index + 1, &offset))
             }
         }
-        for pair in pairs { body(pair.field, pair.value) }
     }
 
-    /// The pair at a place that `randomPlace` or `places` returned.
+    /// The pair at a place below `count`.
     subscript(_ place: Int) -> Pair {
-        if isCompact { return pairs[place] }
-        return Pair(field: table[0].key(at: Int32(place)), value: table[0][Int32(place)])
+        if isCompact { return Pair(field: pairs[2 * place], value: pairs[2 * place + 1]) }
+        return Pair(field: table[0].key(at: Int32(place)), value: table[0].withValue(at: Int32(place)) { [UInt8]($0) })
     }
 
     /// The hash must not be empty.
-    func randomPlace(_ random: inout Xoshiro256) -> Int {
-        isCompact ? Int(random.below(UInt64(pairs.count))) : Int(table[0].randomSlot(&random))
-    }
+    func randomPlace(_ random: inout Xoshiro256) -> Int { Int(random.below(UInt64(count))) }
 
-    var places: [Int] {
-        if isCompact { return Array(pairs.indices) }
-        var places: [Int] = []
-        places.reserveCapacity(count)
-        table[0].forEach { slot, _, _ in
-            places.append(Int(slot))
-            return true
-        }
-        return places
-    }
-
-    /// Like `KeyTable.scan`, but a small hash is returned as a whole.
+    /// Like `HashTable.scan`, but a small hash is returned as a whole.
     func scan(_ cursor: UInt64, _ wanted: Int, _ body: (_ field: [UInt8], _ value: [UInt8]) -> Void) -> UInt64 {
         if isCompact {
-            forEach(body)
+            forEach { body([UInt8]($0), [UInt8]($1)) }
             return 0
         }
-        return table[0].scan(cursor, wanted) { slot in body(table[0].key(at: slot), table[0][slot]) }
+        return table[0].scan(cursor, wanted) { slot in
+            let pair = self[Int(slot)]
+            body(pair.field, pair.value)
+        }
     }
 
     // MARK: Snapshots
@@ -202,35 +213,40 @@ package struct HashValue: ContainerValue {
         // 2 and 3 are 0 and 1 with deadlines, which only commands of feature level 2 set.
         writer.write(UInt8((isCompact ? 0 : 1) + (deadlines.isEmpty ? 0 : 2)))
         if isCompact {
-            writer.writeVarint(UInt64(pairs.count))
-            for pair in pairs {
-                writer.writeBytes(pair.field)
-                writer.writeBytes(pair.value)
+            writer.writeVarint(UInt64(count))
+            forEach { field, value in
+                writer.writeBytes(field)
+                writer.writeBytes(value)
             }
         } else {
-            table[0].encode(into: &writer) { _, value, writer in writer.writeBytes(value) }
+            let table = table[0]
+            table.encode(into: &writer) { slot, _, writer in table.withValue(at: slot) { writer.writeBytes($0) } }
         }
         if !deadlines.isEmpty { deadlines[0].encode(into: &writer) }
     }
 
     package init(from reader: inout ByteReader) throws(DecodeError) {
-        self.seed = try reader.read(UInt64.self)
+        self.init(seed: try reader.read(UInt64.self))
         let form = try reader.readByte()
         switch form {
         case 0, 2:
             // A pair takes at least two bytes.
-            let count = try reader.readCount(limit: reader.remaining / 2, "hash")
-            pairs.reserveCapacity(count)
-            for _ in 0..<count {
-                let field = try reader.readBytes(limit: reader.remaining, "hash field")
-                pairs.append(Pair(field: field, value: try reader.readBytes(limit: reader.remaining, "hash value")))
+            for _ in 0..<(try reader.readCount(limit: reader.remaining / 2, "hash")) {
+                append(try reader.borrowBytes("hash field"), try reader.borrowBytes("hash value"))
             }
         case 1, 3:
-            table = [
-                try KeyTable(from: &reader) { (reader) throws(DecodeError) in
-                    try reader.readBytes(limit: reader.remaining, "hash value")
-                }
-            ]
+            var value: [UInt8] = []
+            let table = try MemberTable(from: &reader) { (reader) throws(DecodeError) in
+                value = try reader.readBytes(limit: reader.remaining, "hash value")
+                return NoFacts()
+            } placed: { table, slot in
+                table.setValue(value, at: slot)
+            }
+            self.table = [table]
+            pairs = .unused
+            var bytes = 0
+            forEach { field, value in bytes += field.count + value.count }
+            tableBytes = bytes
         case let other: throw .unknown(field: "hash", value: UInt64(other))
         }
         if form >= 2 {
@@ -238,8 +254,5 @@ package struct HashValue: ContainerValue {
             guard !deadlines.isEmpty, deadlines.allSatisfy({ self[$0] != nil }) else { throw .malformed("deadlines") }
             self.deadlines = [deadlines]
         }
-        var payload = 0
-        forEach { field, value in payload += field.count + value.count }
-        self.payload = payload
     }
 }

@@ -1,4 +1,3 @@
-import DequeModule
 import Primitives
 import RESP
 
@@ -44,14 +43,14 @@ extension Keyspace {
     private static func parts(of value: Value) -> [[UInt8]]? {
         let most = describedBytes / partOverhead
         if let string = value.stringBytes { return [string] }
-        if let list = ListValue.unwrap(value), list.count <= most { return Array(list.elements) }
+        if let list = ListValue.unwrap(value), list.count <= most { return list.elements }
         if let set = SetValue.unwrap(value), set.count <= most { return set.all }
         if let set = SortedSetValue.unwrap(value), set.count <= most / 2 {
             return set.all.flatMap { [$0.member, Array(Decimal.text(of: $0.score).utf8)] }
         }
         guard let hash = HashValue.unwrap(value), hash.count <= most / 2 else { return nil }
         var parts: [[UInt8]] = []
-        hash.forEach { parts += [$0, $1] }
+        hash.forEach { parts += [[UInt8]($0), [UInt8]($1)] }
         return parts
     }
 }

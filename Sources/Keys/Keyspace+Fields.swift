@@ -10,11 +10,11 @@ extension Keyspace {
         var value = databases[database].objects.takeValue(at: slot)
         guard case .hash(var held) = value else { preconditionFailure("only fields of hashes have deadlines") }
         value = .taken
-        let bytes = held.content.byteEstimate
+        let bytes = costs.container(held.content)
         let count = held.content.removeDue(now, limit: limit)
-        keyBytes += held.content.byteEstimate - bytes
+        keyBytes += costs.container(held.content) - bytes
         let (isGone, next) = (held.content.isEmpty, held.content.nextDeadline)
-        databases[database].objects.setValue(.hash(held), at: slot)
+        databases[database].objects.setValue(HashValue.wrap(held), at: slot)
         databases[database].hashDeadlines[key] = next
         if !isGone { touch(database, key) }
         notify(.hash, "hexpired", database, key)

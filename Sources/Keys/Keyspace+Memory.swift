@@ -18,11 +18,14 @@ extension Keyspace {
     /// keyspace itself.
     package var memoryEstimate: Int { Keyspace.emptyBytes + keyBytes + parts.byteCount }
 
-    var costs: MemoryCosts { level > 1 ? .current : .former }
+    var costs: MemoryCosts { level >= Keyspace.packingLevel ? .current : level > 1 ? .second : .first }
 
     /// Raises the feature level, with which the estimate changes.
     mutating func raise(to level: UInt16) {
         guard level > self.level else { return }
+        if self.level < Keyspace.packingLevel, level >= Keyspace.packingLevel {
+            for database in databases.indices { databases[database].olderCount = keyCount(database) }
+        }
         self.level = level
         for database in databases.indices { databases[database].expires.forgetNames() }
         keyBytes = databases.indices.reduce(0) { $0 + byteCount(of: $1) }
@@ -205,35 +208,6 @@ extension Keyspace {
     /// Returns the place of the key with this deadline, or nil if the row is stale because the deadline has changed.
     private func slot(of row: ExpiryQueue.Row, _ database: Int) -> Int32? {
         databases[database].objects.find(hash: row.hash) { $0.expiresAt == row.deadline }
-    }
-}
-
-/// The estimated memory of keys and strings in bytes. All replicas evict by the same estimate, so a better one needs a
-/// feature level of its own.
-struct MemoryCosts: Sendable {
-    /// What every key takes, besides its name and value.
-    let row: Int
-    /// What a name or a string takes besides its bytes.
-    let shortText: Int
-    let longText: Int
-
-    /// Those of feature level 1, when each text had an array.
-    static let former = MemoryCosts(row: 96, shortText: 32, longText: 32)
-    static let current = MemoryCosts(row: 56, shortText: 0, longText: 40)
-
-    func text(_ count: Int) -> Int { count + (count <= ObjectChunk.shortMax ? shortText : longText) }
-    func key(_ key: [UInt8]) -> Int { row + text(key.count) }
-
-    func value(_ value: Value) -> Int {
-        switch value {
-        case .string(let bytes): text(bytes.count)
-        case .integer, .taken: 0
-        case .list(let held): held.content.byteEstimate
-        case .hash(let held): held.content.byteEstimate
-        case .set(let held): held.content.byteEstimate
-        case .sortedSet(let held): held.content.byteEstimate
-        case .stream(let held): held.content.byteEstimate
-        }
     }
 }
 

@@ -1,10 +1,10 @@
 import Primitives
 
 extension Keyspace {
-    /// Versions of the snapshot's format. The first is that of feature level 1, which version 0.1.0 reads. The last is
-    /// written at higher levels. Programs between two releases have written the others, which begin with the level, and
-    /// may end with the scripts and with parts of commands.
-    private static let (first, scripts, parts, newest): (UInt8, UInt8, UInt8, UInt8) = (2, 4, 5, 6)
+    /// Versions of the snapshot's format. `first` is that of feature level 1, which version 0.1.0 reads, `second` that
+    /// of level 2, and `newest` is written at higher levels. Programs between two releases have written the others,
+    /// which begin with the level, and may end with the scripts and with parts of commands.
+    private static let (first, scripts, parts, second, newest): (UInt8, UInt8, UInt8, UInt8, UInt8) = (2, 4, 5, 6, 7)
 
     /// Writes the whole replicated state. A keyspace that is made from it gives the same replies to all later commands,
     /// byte for byte. Equal states with equal histories have equal bytes, so the bytes can also serve as a digest.
@@ -22,7 +22,7 @@ extension Keyspace {
             level > 1 || scripts.isUntouched && functions.isEmpty && parts.isEmpty && categories.isEmpty,
             "none of these is there at feature level 1"
         )
-        writer.write(level > 1 ? Keyspace.newest : Keyspace.first)
+        writer.write(level > 2 ? Keyspace.newest : level > 1 ? Keyspace.second : Keyspace.first)
         if level > 1 { writer.writeVarint(UInt64(level)) }
         writer.write(seed)
         writer.write(now)
@@ -49,6 +49,8 @@ extension Keyspace {
         functions.encode(into: &writer)
         parts.encode(into: &writer)
         categories.encode(into: &writer)
+        guard level > 2 else { return }
+        for database in databases { writer.writeVarint(UInt64(database.olderCount)) }
     }
 
     package init(snapshot bytes: [UInt8]) throws(DecodeError) {
@@ -83,7 +85,7 @@ extension Keyspace {
                 objects.setValue(value, at: slot)
             }
             let expires =
-                try form == Keyspace.newest
+                try form >= Keyspace.second
                 ? ExpiryQueue(from: &reader) : ExpiryQueue(from: &reader, objects, keepsNames: level == 1)
             databases[number] = Database(objects: objects, expires: expires)
             databases[number].findHashDeadlines()
@@ -95,7 +97,11 @@ extension Keyspace {
             functions = try FunctionLibraries(from: &reader)
         }
         if form >= Keyspace.parts { parts = try CommandParts(from: &reader) }
-        if form == Keyspace.newest { setCategories(try KeyCategories(from: &reader)) }
+        if form >= Keyspace.second { setCategories(try KeyCategories(from: &reader)) }
+        guard form == Keyspace.newest else { return }
+        for number in databases.indices {
+            databases[number].olderCount = try reader.readCount(limit: Int(Int32.max), "older values")
+        }
     }
 
     /// Throws if this program does not support the level, because other replicas may have used commands that it does

@@ -26,7 +26,7 @@ package struct Keyspace: Sendable {
 
     var databases: [Database]
     let seed: UInt64
-    /// The sum of `byteEstimate` over all keys, which is updated with each change.
+    /// The estimated memory of all keys, which is updated with each change.
     package internal(set) var keyBytes = 0
     /// True while the owner answers a read outside of the log, whose side effects only concern this replica.
     var isReading = false
@@ -73,7 +73,7 @@ package struct Keyspace: Sendable {
     /// What a database knows about a key, besides its value.
     package struct Object: Sendable {
         /// Milliseconds since 1970; 0: never.
-        var expiresAt: Int64 = 0
+        package var expiresAt: Int64 = 0
         var version: UInt64
         /// The last use in seconds since 1970 (OBJECT IDLETIME), or under an LFU policy a `UseFrequency` (OBJECT FREQ).
         /// Each replica has its own; it is not part of the replicated state.
@@ -101,6 +101,8 @@ package struct Keyspace: Sendable {
         var expires: ExpiryQueue
         /// Hashes with fields that expire, by the earliest deadline of a field.
         var hashDeadlines: Deadlines
+        /// The keys at places below this may have values that `packOlderValues` has yet to pack.
+        var olderCount = 0
 
         init(objects: ObjectTable, expires: ExpiryQueue = ExpiryQueue()) {
             self.objects = objects
@@ -238,32 +240,22 @@ package struct Keyspace: Sendable {
         _ body: (inout V, inout Keyspace) throws(CommandError) -> R
     ) throws(CommandError) -> R? {
         let database = call.database
-        let isNew: Bool
-        let slot: Int32
-        if let known = expireIfDue(database, key) {
-            slot = known
-            isNew = false
-        } else {
-            guard creating else { return nil }
-            let container = V(seed: SplitMix64.mix(seed ^ version &+ 1))
-            slot = databases[database].objects.insert(
-                key,
-                container.wrapped,
-                Object(version: version, usedAt: usedNow.field)
-            )
-            isNew = true
-        }
+        let known = expireIfDue(database, key)
+        guard known != nil || creating else { return nil }
+        let slot = known ?? databases[database].objects.insert(key, Object(version: version, usedAt: usedNow.field))
         // The value is taken out of the table. It then has no other reference, and changes in place.
         var taken = databases[database].objects.takeValue(at: slot)
-        var change = ValueChange(isNew: isNew)
+        if known == nil { taken = V(seed: containerSeed).wrapped }
+        var change = ValueChange(isNew: known == nil)
+        let costs = costs
         let result: Result<R?, CommandError>
         do throws(CommandError) {
             result = .success(
                 try V.change(&taken) { (container) throws(CommandError) -> R in
-                    change.bytesBefore = container.byteEstimate
+                    change.bytesBefore = costs.container(container)
                     change.deadlineBefore = container.nextDeadline
                     defer {
-                        change.bytes = container.byteEstimate
+                        change.bytes = costs.container(container)
                         change.deadline = container.nextDeadline
                         change.isGone = container.isEmpty && !V.staysWhenEmpty
                     }
@@ -370,7 +362,7 @@ package struct Keyspace: Sendable {
     @discardableResult
     mutating func remove(_ database: Int, _ key: [UInt8]) -> Bool {
         guard let slot = find(database, key) else { return false }
-        keyBytes -= costs.key(key) + databases[database].objects.valueBytes(at: slot, costs)
+        keyBytes -= databases[database].objects.byteCount(at: slot, costs)
         if databases[database].objects[slot].expiresAt != 0 { noteStaleDeadline(database, key) }
         if databases[database].objects.nextDeadline(at: slot) != 0 { databases[database].hashDeadlines[key] = 0 }
         databases[database].objects.remove(at: slot)
@@ -400,6 +392,7 @@ package struct Keyspace: Sendable {
         let deadline =
             categories.isEmpty ? wanted : categories.deadline(of: key, wanted: wanted, now: now, &random)
         if old == deadline { return }
+        if old == 0 { keyBytes += costs.deadline } else if deadline == 0 { keyBytes -= costs.deadline }
         if old != 0 { noteStaleDeadline(database, key) }
         databases[database].objects[slot].expiresAt = deadline
         if deadline != 0 { databases[database].expires.add(deadline, databases[database].objects.hash(of: key)) }
@@ -414,7 +407,8 @@ package struct Keyspace: Sendable {
         slot(database, key).map { databases[database].objects[$0].expiresAt }
     }
 
-    /// Removes up to `limit` keys and fields past their deadlines. Returns true if more may be due.
+    /// Removes up to `limit` keys and fields past their deadlines, or else packs as many older values. Returns true if
+    /// more may be due.
     package mutating func expireDue(limit: Int) -> Bool {
         parts.expire(now)
         var left = limit
@@ -435,14 +429,15 @@ package struct Keyspace: Sendable {
             if left == 0 { return true }
             compactExpires(database)
         }
-        return false
+        return packOlderValues(limit: left)
     }
 
-    /// Returns true if a key or a field may be due at the given time, so that `expireDue` should be called.
+    /// Returns true if `expireDue` may have something to do at the given time.
     package func hasDue(_ time: Int64) -> Bool {
         parts.hasDue(time)
             || databases.contains {
                 $0.expires.firstDeadline.map { $0 <= time } ?? false || $0.hashDeadlines.hasDue(time)
+                    || $0.olderCount > 0
             }
     }
 

@@ -4,9 +4,8 @@ import Primitives
 package struct KeyspaceConfiguration: Equatable, Sendable {
     /// `notify-keyspace-events`.
     package var notifications: KeyNotification.Kind = []
-    /// Limits up to which `OBJECT ENCODING` reports the compact encoding. Hashes and sets also change their
-    /// representation there. Lists and sorted sets have only one; programs and test suites set and read their limits
-    /// all the same.
+    /// Limits up to which values are packed (see `PackingLimits`). That of lists only decides what `OBJECT ENCODING`
+    /// reports, because their nodes have a size of their own.
     package var listMaxListpackSize: Int64 = -2
     package var setMaxIntsetEntries: Int64 = 512
     package var hashMaxListpackEntries: Int64 = 128

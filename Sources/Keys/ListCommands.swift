@@ -274,9 +274,9 @@ extension Keyspace {
             let amount = Int(min(count, Int64(list.count)))
             reply.array(amount)
             if amount == 0 { return true }
-            switch end {
-            case .head: for element in list.elements.prefix(amount) { reply.bulk(element) }
-            case .tail: for element in list.elements.suffix(amount).reversed() { reply.bulk(element) }
+            list.forEach(end == .head ? 0..<amount : list.count - amount..<list.count, reversed: end == .tail) {
+                reply.bulk($0)
+                return true
             }
             list.drop(amount, end)
             keys.notify(.list, end.popEvent, call.database, key)
@@ -298,7 +298,10 @@ extension Keyspace {
         guard let list = try lookUp(ListValue.self, call.database, call[1]) else { return reply.array(0) }
         let range = list.range(start, stop)
         reply.array(range.count)
-        for element in list.elements[range] { reply.bulk(element) }
+        list.forEach(range) { element in
+            reply.bulk(element)
+            return true
+        }
     }
 
     mutating func lindex(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
@@ -342,15 +345,9 @@ extension Keyspace {
         let wanted = count ?? 1
         var toSkip = rank.magnitude - 1
         var matches: [Int] = []
-        for step in 0..<walk {
-            let place = rank > 0 ? step : list.count - 1 - step
-            guard list[place] == call[2] else { continue }
-            if toSkip > 0 {
-                toSkip -= 1
-                continue
-            }
-            matches.append(place)
-            if wanted != 0, matches.count == wanted { break }
+        list.find(call[2], from: rank > 0 ? .head : .tail, limit: walk) { place in
+            if toSkip > 0 { toSkip -= 1 } else { matches.append(place) }
+            return wanted == 0 || matches.count < wanted
         }
         if count != nil {
             reply.array(matches.count)
@@ -408,7 +405,12 @@ extension Keyspace {
         let isAfter = call.isWord(2, "after")
         guard isAfter || call.isWord(2, "before") else { throw .syntax }
         let length = try modify(ListValue.self, call, call[1], creating: false) { list, keys in
-            guard let pivot = list.elements.firstIndex(of: call[3]) else { return -1 }
+            var pivot: Int?
+            list.find(call[3], from: .head, limit: list.count) { place in
+                pivot = place
+                return false
+            }
+            guard let pivot else { return -1 }
             list.insert(call[4], at: isAfter ? pivot + 1 : pivot)
             keys.touch(call.database, call[1])
             keys.notify(.list, "linsert", call.database, call[1])

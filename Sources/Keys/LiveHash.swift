@@ -24,11 +24,16 @@ struct LiveHash {
 
     subscript(_ field: [UInt8]) -> [UInt8]? { isLive(field) ? hash[field] : nil }
 
+    /// Calls `body` with the value of a field. Returns nil if there is no such field.
+    func withValue<R>(of field: [UInt8], _ body: (BorrowedBytes) -> R) -> R? {
+        isLive(field) ? hash.withValue(of: field, body) : nil
+    }
+
     /// The deadline of a field, or 0.
     func deadline(of field: [UInt8]) -> Int64 { hash.deadline(of: field) }
 
-    func forEach(_ body: (_ field: [UInt8], _ value: [UInt8]) -> Void) {
-        hash.forEach { field, value in if isLive(field) { body(field, value) } }
+    func forEach(_ body: (_ field: BorrowedBytes, _ value: BorrowedBytes) -> Void) {
+        hash.forEach { field, value in if now == 0 || isLive([UInt8](field)) { body(field, value) } }
     }
 
     /// See `HashValue.scan`.
@@ -42,7 +47,7 @@ struct LiveHash {
     /// The pair at a place that `randomPlace` or `randomPlaces` returned.
     subscript(_ place: Int) -> HashValue.Pair { hash[place] }
 
-    private var places: [Int] { now == 0 ? hash.places : hash.places.filter { isLive(hash[$0].field) } }
+    private var places: [Int] { (0..<hash.count).filter { now == 0 || isLive(hash[$0].field) } }
 
     /// There must be a field.
     func randomPlace(_ random: inout Xoshiro256) -> Int {

@@ -58,8 +58,8 @@ extension Call {
 }
 
 extension Keyspace {
-    /// Makes an empty container that is not at a key yet.
-    func makeContainer<V: ContainerValue>(_: V.Type) -> V { V(seed: SplitMix64.mix(seed ^ version &+ 1)) }
+    /// The seed for the hash tables of a new container.
+    var containerSeed: UInt64 { SplitMix64.mix(seed ^ version &+ 1) }
 
     /// Returns the container of type `V` at a live key, for commands that write. Does not count a hit or a miss.
     func peek<V: ContainerValue>(_: V.Type, _ database: Int, _ key: [UInt8]) throws(CommandError) -> V? {
@@ -80,7 +80,8 @@ extension Keyspace {
             expireIfDue(call.database, key)
             if remove(call.database, key) { notify(.generic, "del", call.database, key) }
         } else {
-            store(call.database, key, result.wrapped)
+            let value = result.wrapped
+            store(call.database, key, value.packed(within: packing) ?? value)
             notify(kind, event, call.database, key)
         }
     }

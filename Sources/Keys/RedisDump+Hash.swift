@@ -7,7 +7,7 @@ extension RDBWriter {
         littleEndian(UInt64(hash.nextDeadline), 8)
         length(hash.count)
         hash.forEach { field, value in
-            let deadline = hash.deadline(of: field)
+            let deadline = hash.deadline(of: [UInt8](field))
             length(deadline == 0 ? 0 : UInt64(deadline - hash.nextDeadline + 1))
             string(field)
             string(value)

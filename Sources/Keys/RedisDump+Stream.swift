@@ -1,6 +1,5 @@
 import DequeModule
 import Primitives
-import RESP
 
 /// Streams in RDB: nodes, each with a master ID and a listpack, then the stream's own values and its groups. Source:
 /// rdb.c (rdbSaveObject, rdbLoadObject) and t_stream.c (streamAppendItem) of Redis 7.0 and 7.2.
@@ -14,20 +13,21 @@ extension RDBWriter {
     mutating func stream(_ stream: StreamValue) {
         length(stream.nodes.count)
         for node in stream.nodes {
-            let master = node.ids[0]
+            let master = node.id(at: 0)
             string(RDBWriter.bigEndian(master))
             var packed = ListpackWriter()
             // No entry is marked as deleted. No entry shares the master entry's fields, because the master entry has
             // none.
             for number in [Int64(node.count), 0, 0, 0] { packed.integer(number) }
-            for index in 0..<node.count {
-                let words = RDBWriter.words(node[index])
+            node.forEach(0..<node.count) { entry in
+                let words = entry.words
                 packed.integer(0)
-                packed.integer(Int64(bitPattern: node.ids[index].ms &- master.ms))
-                packed.integer(Int64(bitPattern: node.ids[index].seq &- master.seq))
+                packed.integer(Int64(bitPattern: entry.id.ms &- master.ms))
+                packed.integer(Int64(bitPattern: entry.id.seq &- master.seq))
                 packed.integer(Int64(words.count / 2))
                 for word in words { packed.string(word) }
                 packed.integer(Int64(words.count + 4))
+                return true
             }
             string(packed.finished())
         }
@@ -69,18 +69,6 @@ extension RDBWriter {
         [id.ms, id.seq].flatMap { number in
             stride(from: UInt64(56), through: 0, by: -8).map { UInt8(truncatingIfNeeded: number >> $0) }
         }
-    }
-
-    /// Returns the fields and values of an entry, which is stored as a RESP array.
-    private static func words(_ entry: ArraySlice<UInt8>) -> [[UInt8]] {
-        var parser = RESPRequestParser()
-        var limits = RESPLimits()
-        limits.bulk = .max
-        limits.arguments = .max
-        let bytes = Array(entry)
-        let outcome = bytes.withUnsafeBytes { raw in try? parser.parse(raw, limits: limits) }
-        guard case .command = outcome else { preconditionFailure("a stream's entry is no RESP array") }
-        return parser.arguments.map { Array(bytes[$0]) }
     }
 }
 
@@ -176,10 +164,7 @@ extension RDBReader {
         guard let entries = entries(words, master) else { return false }
         for (id, pairs) in entries {
             guard id > stream.lastID, !pairs.isEmpty else { return false }
-            var entry = RESPWriter()
-            entry.array(pairs.count)
-            for word in pairs { entry.bulk(word) }
-            stream.append(id, entry.bytes, configuration)
+            stream.append(id, pairs[...], configuration)
         }
         return true
     }

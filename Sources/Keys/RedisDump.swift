@@ -1,4 +1,3 @@
-import DequeModule
 import Primitives
 
 /// The payload of DUMP and RESTORE: a value as in Redis's RDB files, the version of the format, and a CRC-64. Source:
@@ -133,8 +132,11 @@ struct RDBWriter {
     }
 
     /// Small integers are written as integers.
-    mutating func string(_ content: [UInt8]) {
-        if content.count <= 11, let number = Decimal.integer(content), let small = Int32(exactly: number) {
+    mutating func string(_ content: [UInt8]) { content.withUnsafeBufferPointer { string($0) } }
+
+    mutating func string(_ content: BorrowedBytes) {
+        let number = content.count <= 11 ? Decimal.integer(UnsafeRawBufferPointer(content)) : nil
+        if let number, let small = Int32(exactly: number) {
             let size = Int8(exactly: small) != nil ? 1 : Int16(exactly: small) != nil ? 2 : 4
             bytes.append(size == 1 ? 0xc0 : size == 2 ? 0xc1 : 0xc2)
             littleEndian(UInt64(bitPattern: Int64(small)), size)
@@ -145,41 +147,40 @@ struct RDBWriter {
     }
 
     mutating func value(_ value: Value) {
-        switch value {
-        case .string, .integer:
+        if let text = value.stringBytes {
             type(.string)
-            string(value.stringBytes ?? [])
-        case .list(let held):
-            let list = held.content
+            string(text)
+        } else if let list = ListValue.unwrap(value) {
             type(.list)
             length(list.count)
-            for element in list.elements { string(element) }
-        case .hash(let held) where held.content.nextDeadline != 0:
-            type(.expiringHash)
-            expiringHash(held.content)
-        case .hash(let held):
-            type(.hash)
-            length(held.content.count)
-            held.content.forEach { field, value in
+            list.forEach(0..<list.count) { element in
+                string(element)
+                return true
+            }
+        } else if let hash = HashValue.unwrap(value) {
+            type(hash.nextDeadline == 0 ? .hash : .expiringHash)
+            guard hash.nextDeadline == 0 else { return expiringHash(hash) }
+            length(hash.count)
+            hash.forEach { field, value in
                 string(field)
                 string(value)
             }
-        case .set(let held):
+        } else if let set = SetValue.unwrap(value) {
             type(.set)
-            let members = held.content.all
-            length(members.count)
-            for member in members { string(member) }
-        case .sortedSet(let held):
+            length(set.count)
+            set.forEach { string($0) }
+        } else if let set = SortedSetValue.unwrap(value) {
             type(.sortedSet)
-            length(held.content.count)
-            for row in held.content.all {
-                string(row.member)
-                littleEndian(row.score.bitPattern, 8)
+            length(set.count)
+            set.forEach(0..<set.count) { score, member in
+                string(member)
+                littleEndian(score.bitPattern, 8)
             }
-        case .stream(let held):
+        } else if let content = StreamValue.unwrap(value) {
             type(.stream2)
-            stream(held.content)
-        case .taken: preconditionFailure("a dump in the middle of a command")
+            stream(content)
+        } else {
+            preconditionFailure("a dump in the middle of a command")
         }
     }
 

@@ -9,6 +9,9 @@ enum SetOperation {
 }
 
 extension Keyspace {
+    /// Results are gathered in a table, because each insertion would search all of a listpack.
+    private var unpacked: PackingLimits { PackingLimits(integers: configuration.setMaxIntsetEntries) }
+
     mutating func setAlgebra(
         _ call: Call,
         _ operation: SetOperation,
@@ -26,8 +29,8 @@ extension Keyspace {
         _ reply: inout RESPWriter
     ) throws(CommandError) {
         let members = try combine(call, operation, call.arguments[2...])
-        var result = makeContainer(SetValue.self)
-        for member in members { _ = result.insert(member, integersMax: configuration.setMaxIntsetEntries) }
+        var result = SetValue(seed: containerSeed)
+        for member in members { _ = result.insert(member, unpacked) }
         storeResult(call, call[1], result, .set, event)
         reply.integer(members.count)
     }
@@ -42,11 +45,9 @@ extension Keyspace {
         for name in names { sets.append(try lookUp(SetValue.self, call.database, name)) }
         switch operation {
         case .union:
-            var seen = makeContainer(SetValue.self)
+            var seen = SetValue(seed: containerSeed)
             for set in sets {
-                for member in set?.all ?? [] {
-                    _ = seen.insert(member, integersMax: configuration.setMaxIntsetEntries)
-                }
+                for member in set?.all ?? [] { _ = seen.insert(member, unpacked) }
             }
             return seen.all
         case .intersection:

@@ -177,10 +177,9 @@ enum SetCommands {
 
 extension Keyspace {
     mutating func sadd(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
-        let integersMax = configuration.setMaxIntsetEntries
         let added = try modify(SetValue.self, call, call[1], creating: true) { (set, keys) throws(CommandError) in
             var added = 0
-            for member in call.arguments[2...] where set.insert(member, integersMax: integersMax) { added += 1 }
+            for member in call.arguments[2...] where set.insert(member, keys.packing) { added += 1 }
             if added > 0 { keys.touch(call.database, call[1]) }
             return added
         }
@@ -209,9 +208,8 @@ extension Keyspace {
         guard source.contains(member) else { return reply.integer(0) }
         if from == to { return reply.integer(1) }
         _ = try take(member, call)
-        let integersMax = configuration.setMaxIntsetEntries
         let isAdded = try modify(SetValue.self, call, to, creating: true) { (set, keys) throws(CommandError) in
-            guard set.insert(member, integersMax: integersMax) else { return false }
+            guard set.insert(member, keys.packing) else { return false }
             keys.touch(database, to)
             return true
         }
@@ -247,10 +245,7 @@ extension Keyspace {
     mutating func smembers(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         let set = try lookUp(SetValue.self, call.database, call[1])
         reply.set(set?.count ?? 0)
-        try set?.forEach { (member) throws(CommandError) in
-            reply.bulk(member)
-            return true
-        }
+        set?.forEach { reply.bulk($0) }
     }
 
     mutating func sscan(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
@@ -307,7 +302,7 @@ extension Keyspace {
         guard let set = try lookUp(SetValue.self, call.database, call[1]), count != 0 else { return reply.array(0) }
         if count >= set.count {
             reply.array(set.count)
-            for member in set.all { reply.bulk(member) }
+            set.forEach { reply.bulk($0) }
         } else if count > 0 {
             reply.array(Int(count))
             for place in distinct(Int(count), below: set.count) { reply.bulk(set.member(at: place)) }

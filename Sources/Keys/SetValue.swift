@@ -1,120 +1,172 @@
 import Primitives
 
 /// A set. While all members are integers and there are few of them (`set-max-intset-entries`), they are sorted
-/// integers, and are returned in this order, as in Redis. Otherwise, they are in a hash table.
+/// integers, and are returned in this order, as in Redis. A few other members are in a listpack, and many in a hash
+/// table. A set does not go back to a smaller form.
 package struct SetValue: ContainerValue {
-    private var integers: [Int64] = []
+    /// An `IntegerSet` or a `Listpack`, unless there is a table.
+    private var small: PackedBytes
     /// Empty, or one table. The array serves as a box, in which the table changes in place.
-    private var table: [KeyTable<Void>] = []
-    private let seed: UInt64
+    private var table: [MemberTable] = []
     /// The size of the members in the table, in bytes.
     private var tableBytes = 0
 
-    package init(seed: UInt64) { self.seed = seed }
+    /// The numbers are those of snapshots.
+    private enum Form: UInt8 {
+        case integers
+        case table
+        case words
+    }
+
+    private var form: Form { !table.isEmpty ? .table : small.kind == .integers ? .integers : .words }
+    private var integers: IntegerSet { IntegerSet(small) }
+    private var words: Listpack { Listpack(small) }
+    private var seed: UInt64 { table.isEmpty ? small.seed : table[0].seed }
+
+    package init(seed: UInt64) { small = IntegerSet(seed: seed).bytes }
 
     /// Makes a set of many members at once. Returns nil if one of them is there twice.
     init?(_ members: [[UInt8]], seed: UInt64, integersMax: Int64) {
-        self.seed = seed
+        self.init(seed: seed)
         var rest = members[...]
-        while integers.count < integersMax, let member = rest.first, Decimal.integer(member) != nil {
-            guard insert(member, integersMax: integersMax) else { return nil }
+        while count < integersMax, let member = rest.first, Decimal.integer(member) != nil {
+            guard insert(member, PackingLimits(integers: integersMax)) else { return nil }
             rest.removeFirst()
         }
         if rest.isEmpty { return }
         becomeTable(expecting: members.count)
-        for member in rest {
-            guard table[0].add(member, ()) else { return nil }
-            tableBytes += member.count
-        }
+        for member in rest { guard addToTable(member) else { return nil } }
     }
 
-    package static func unwrap(_ value: Value) -> SetValue? {
-        if case .set(let held) = value { held.content } else { nil }
+    package init?(_ packed: PackedBytes) {
+        guard packed.kind == .integers || packed.kind == .words else { return nil }
+        small = packed
     }
-    package var wrapped: Value { .set(Boxed(self)) }
 
-    package static func change<R>(
-        _ value: inout Value,
-        _ body: (inout SetValue) throws(CommandError) -> R
-    ) throws(CommandError) -> R? {
-        guard case .set(var held) = value else { return nil }
-        // `held` must be the only reference, so that the set changes in place.
-        value = .taken
-        defer { value = .set(held) }
-        return try body(&held.content)
+    package var packedBytes: PackedBytes? { table.isEmpty ? small : nil }
+    package static func box(in value: Value) -> Boxed<SetValue>? {
+        if case .set(let held) = value { held } else { nil }
     }
+    package static func value(of box: Boxed<SetValue>) -> Value { .set(box) }
 
     package var isEmpty: Bool { count == 0 }
-
-    private var isIntegers: Bool { table.isEmpty }
-
-    package var count: Int { isIntegers ? integers.count : table[0].count }
+    package var count: Int { table.isEmpty ? small.count : table[0].count }
 
     /// The encoding that `OBJECT ENCODING` reports.
-    package var encodingName: String { isIntegers ? "intset" : "hashtable" }
-
-    /// The estimated memory in bytes.
-    package var byteEstimate: Int { isIntegers ? 48 + integers.count * 8 : 96 + table[0].count * 76 + tableBytes }
-
-    package func contains(_ member: [UInt8]) -> Bool {
-        guard isIntegers else { return table.withUnsafeBufferPointer { KeyTable.find(member, in: $0[0]) != nil } }
-        guard let number = Decimal.integer(member) else { return false }
-        return SetValue.place(of: number, in: integers).isThere
+    package var encodingName: String {
+        switch form {
+        case .integers: "intset"
+        case .words: "listpack"
+        case .table: "hashtable"
+        }
     }
 
-    /// Returns the first index whose number is not less than `number`, and whether it is `number`.
-    private static func place(of number: Int64, in integers: [Int64]) -> (index: Int, isThere: Bool) {
-        var low = 0
-        var high = integers.count
-        while low < high {
-            let middle = (low + high) / 2
-            if integers[middle] < number { low = middle + 1 } else { high = middle }
+    package var byteEstimate: Int { table.isEmpty ? 48 + count * 8 : 96 + count * 76 + tableBytes }
+
+    package var footprint: Int {
+        switch form {
+        case .integers: integers.footprint
+        case .words: words.footprint
+        case .table: MemberTable.footprint(count: count, payload: tableBytes)
         }
-        return (low, low < integers.count && integers[low] == number)
+    }
+
+    package func contains(_ member: [UInt8]) -> Bool {
+        switch form {
+        case .integers: Decimal.integer(member).map { integers.place(of: $0).isThere } ?? false
+        case .words: words.find(member) != nil
+        case .table: table.withUnsafeBufferPointer { MemberTable.find(member, in: $0[0]) != nil }
+        }
     }
 
     // MARK: Change
 
-    /// Adds a member. Returns false if it exists already. More than `integersMax` integers are moved to a table.
-    mutating func insert(_ member: [UInt8], integersMax: Int64) -> Bool {
-        if isIntegers {
-            if let number = Decimal.integer(member) {
-                let place = SetValue.place(of: number, in: integers)
-                if place.isThere { return false }
-                if integers.count < integersMax {
-                    integers.insert(number, at: place.index)
-                    return true
-                }
-            }
-            becomeTable(expecting: 0)
+    // These two move the bytes out of `small`, so that they have no other reference and change in place.
+
+    private mutating func changeIntegers(_ body: (inout IntegerSet) -> Void) {
+        var integers = integers
+        small = .unused
+        body(&integers)
+        small = integers.bytes
+    }
+
+    private mutating func changeWords(_ body: (inout Listpack) -> Void) {
+        var words = words
+        small = .unused
+        body(&words)
+        small = words.bytes
+    }
+
+    /// Adds a member. Returns false if it exists already.
+    mutating func insert(_ member: [UInt8], _ limits: PackingLimits) -> Bool {
+        switch form {
+        case .table: return addToTable(member)
+        case .words: if contains(member) { return false }
+        case .integers:
+            guard let number = Decimal.integer(member) else { break }
+            let place = integers.place(of: number)
+            if place.isThere { return false }
+            guard count < limits.integers else { break }
+            changeIntegers { $0.insert(number, at: place.index) }
+            return true
         }
-        guard table[0].add(member, ()) else { return false }
+        guard count < limits.words, member.count <= PackingLimits.wordBytes else {
+            becomeTable(expecting: 0)
+            return addToTable(member)
+        }
+        if form == .integers { small = asWords().bytes }
+        changeWords { $0.replace($0.count..<$0.count, with: member) }
+        return true
+    }
+
+    private mutating func addToTable(_ member: [UInt8]) -> Bool {
+        guard table[0].add(member, NoFacts()) else { return false }
         tableBytes += member.count
         return true
     }
 
     /// - Parameter count: the number of members that the table is going to have; 0: it grows with them.
     private mutating func becomeTable(expecting count: Int) {
-        var table = KeyTable<Void>(seed: seed, expecting: count)
-        for number in integers {
-            let member = Decimal.bytes(of: number)
-            table.insert(member, ())
-            tableBytes += member.count
-        }
-        integers = []
-        self.table = [table]
+        let members = all
+        table = [MemberTable(seed: seed, expecting: count)]
+        small = .unused
+        for member in members { _ = addToTable(member) }
+    }
+
+    private func asWords() -> Listpack {
+        var words = Listpack(.words, seed: seed)
+        forEach { words.append($0) }
+        return words
+    }
+
+    /// Returns the same members in a listpack, if they are in a table and fit into one.
+    func packed(within limits: PackingLimits) -> SetValue? {
+        guard form == .table, count <= limits.words else { return nil }
+        var longest = 0
+        forEach { longest = max(longest, $0.count) }
+        return longest <= PackingLimits.wordBytes ? SetValue(asWords().bytes) : nil
     }
 
     /// Removes a member. Returns false if it does not exist.
     mutating func remove(_ member: [UInt8]) -> Bool {
-        if isIntegers {
-            guard let number = Decimal.integer(member) else { return false }
-            let place = SetValue.place(of: number, in: integers)
-            if place.isThere { integers.remove(at: place.index) }
-            return place.isThere
+        switch form {
+        case .integers:
+            guard let number = Decimal.integer(member), case (let index, true) = integers.place(of: number) else {
+                return false
+            }
+            changeIntegers { $0.remove(at: index) }
+        case .words:
+            guard let index = words.find(member) else { return false }
+            // The last member takes the place, as in a table, so that the order does not depend on the form.
+            changeWords { words in
+                let last = words.count - 1
+                if index < last { words.replace(index..<index + 1, with: words[last]) }
+                words.remove(last..<last + 1)
+            }
+        case .table:
+            guard table[0].remove(member) != nil else { return false }
+            tableBytes -= member.count
         }
-        guard table[0].remove(member) != nil else { return false }
-        tableBytes -= member.count
         return true
     }
 
@@ -126,56 +178,95 @@ package struct SetValue: ContainerValue {
 
     // MARK: Walks
 
-    /// Visits integers in order, and other members in the order of the table. Stops when `body` returns false.
-    func forEach(_ body: ([UInt8]) throws(CommandError) -> Bool) throws(CommandError) {
-        for number in integers { guard try body(Decimal.bytes(of: number)) else { return } }
-        for table in table { for member in table.keys { guard try body(member) else { return } } }
+    /// Visits the members in the order of their places.
+    func forEach(_ body: (BorrowedBytes) -> Void) {
+        switch form {
+        case .integers:
+            let integers = integers
+            withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 24) { text in
+                for index in 0..<integers.count {
+                    let start = Decimal.write(integers[index], before: text.count, in: text)
+                    body(BorrowedBytes(rebasing: text[start...]))
+                }
+            }
+        case .words:
+            words.forEach(0..<count) { member in
+                body(member)
+                return true
+            }
+        case .table:
+            let table = table[0]
+            for slot in 0..<Int32(table.count) { table.withMember(at: slot, body) }
+        }
     }
 
-    var all: [[UInt8]] { isIntegers ? integers.map { Decimal.bytes(of: $0) } : table[0].keys }
+    var all: [[UInt8]] {
+        var all: [[UInt8]] = []
+        all.reserveCapacity(count)
+        forEach { all.append([UInt8]($0)) }
+        return all
+    }
 
-    /// See `KeyTable.scan`. Integers are returned all at once, as in Redis.
+    /// See `HashTable.scan`. A small set is returned all at once, as in Redis.
     func scan(_ cursor: UInt64, _ wanted: Int, _ body: ([UInt8]) -> Void) -> UInt64 {
-        if isIntegers {
-            for member in all { body(member) }
-            return 0
-        }
-        return table[0].scan(cursor, wanted) { body(table[0].key(at: $0)) }
+        guard table.isEmpty else { return table[0].scan(cursor, wanted) { body(table[0].key(at: $0)) } }
+        forEach { body([UInt8]($0)) }
+        return 0
     }
 
     /// The member at a place below `count`, in the order of `all`.
     func member(at place: Int) -> [UInt8] {
-        isIntegers ? Decimal.bytes(of: integers[place]) : table[0].key(at: Int32(place))
+        switch form {
+        case .integers: Decimal.bytes(of: integers[place])
+        case .words: words[place]
+        case .table: table[0].key(at: Int32(place))
+        }
     }
 
     // MARK: Snapshot
 
     package func encode(into writer: inout ByteWriter) {
         writer.write(seed)
-        writer.write(UInt8(isIntegers ? 0 : 1))
-        guard isIntegers else { return table[0].encode(into: &writer) { _, _, _ in } }
-        writer.writeVarint(UInt64(integers.count))
-        for number in integers { writer.write(UInt64(bitPattern: number)) }
+        writer.write(form.rawValue)
+        switch form {
+        case .integers:
+            let integers = integers
+            writer.writeVarint(UInt64(count))
+            for index in 0..<count { writer.write(UInt64(bitPattern: integers[index])) }
+        case .words:
+            writer.writeVarint(UInt64(count))
+            forEach { writer.writeBytes($0) }
+        case .table: table[0].encode(into: &writer) { _, _, _ in }
+        }
     }
 
     package init(from reader: inout ByteReader) throws(DecodeError) {
-        seed = try reader.read(UInt64.self)
-        switch try reader.readByte() {
-        case 0:
-            let count = try reader.readCount(limit: reader.remaining / 8, "set")
-            integers.reserveCapacity(count)
-            for _ in 0..<count {
+        let seed = try reader.read(UInt64.self)
+        let byte = try reader.readByte()
+        switch Form(rawValue: byte) {
+        case .integers:
+            var integers = IntegerSet(seed: seed)
+            for index in 0..<(try reader.readCount(limit: reader.remaining / 8, "set")) {
                 let number = Int64(bitPattern: try reader.read(UInt64.self))
-                if let last = integers.last, last >= number { throw .malformed("set") }
-                integers.append(number)
+                if index > 0, integers[index - 1] >= number { throw .malformed("set") }
+                integers.insert(number, at: index)
             }
-        case 1:
-            table = [try KeyTable<Void>(from: &reader) { (_) throws(DecodeError) in }]
-            table[0].forEach { _, key, _ in
-                tableBytes += key.count
-                return true
+            small = integers.bytes
+        case .words:
+            var words = Listpack(.words, seed: seed)
+            for _ in 0..<(try reader.readCount(limit: PackingLimits.wordsMax, "set")) {
+                let member = try reader.borrowBytes("member")
+                guard words.read({ $0.find(member) }) == nil else { throw .malformed("set") }
+                words.append(member)
             }
-        case let kind: throw .unknown(field: "set", value: UInt64(kind))
+            small = words.bytes
+        case .table:
+            small = .unused
+            table = [try MemberTable(from: &reader) { (_) throws(DecodeError) in NoFacts() }]
+            var bytes = 0
+            forEach { bytes += $0.count }
+            tableBytes = bytes
+        case nil: throw .unknown(field: "set", value: UInt64(byte))
         }
     }
 }

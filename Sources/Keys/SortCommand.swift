@@ -10,7 +10,7 @@ extension Keyspace {
         var options = try SortOptions(call, isReadOnly: isReadOnly)
         let value = lookUp(call.database, call[1])
         guard var elements = value == nil ? [] : value?.sortable else { throw .wrongType }
-        if case .set? = value, !options.isSorting, options.target != nil || call.isFromScript {
+        if value?.typeName == "set", !options.isSorting, options.target != nil || call.isFromScript {
             // A stored result, and what a script does, must not depend on the order of a hash table.
             options.isSorting = true
             options.isAlpha = true
@@ -91,20 +91,15 @@ extension Keyspace {
         }
         let value = lookUp(database, pattern[..<star] + element + suffix)
         guard let field else { return value?.stringBytes }
-        guard case .hash(let held)? = value else { return nil }
-        return LiveHash(held.content, now: now)[Array(field)]
+        guard let hash = value.flatMap(HashValue.unwrap) else { return nil }
+        return LiveHash(hash, now: now)[Array(field)]
     }
 }
 
 extension Value {
     /// The elements that SORT sorts, in their original order. Nil for other types.
     fileprivate var sortable: [[UInt8]]? {
-        switch self {
-        case .list(let held): Array(held.content.elements)
-        case .set(let held): held.content.all
-        case .sortedSet(let held): held.content.all.map(\.member)
-        default: nil
-        }
+        ListValue.unwrap(self)?.elements ?? SetValue.unwrap(self)?.all ?? SortedSetValue.unwrap(self)?.all.map(\.member)
     }
 }
 

@@ -37,25 +37,8 @@ struct SortedRows: Sendable {
         count = rows.count
     }
 
-    /// Compares bytes as unsigned numbers. A prefix precedes the longer array.
-    static func precedes(_ a: [UInt8], _ b: [UInt8]) -> Bool {
-        a.withUnsafeBytes { a in
-            b.withUnsafeBytes { b in
-                let common = min(a.count, b.count)
-                var position = 0
-                while position + 8 <= common {
-                    let x = UInt64(bigEndian: a.loadUnaligned(fromByteOffset: position, as: UInt64.self))
-                    let y = UInt64(bigEndian: b.loadUnaligned(fromByteOffset: position, as: UInt64.self))
-                    if x != y { return x < y }
-                    position += 8
-                }
-                while position < common {
-                    if a[position] != b[position] { return a[position] < b[position] }
-                    position += 1
-                }
-                return a.count < b.count
-            }
-        }
+    private static func precedes(_ a: [UInt8], _ b: [UInt8]) -> Bool {
+        a.withUnsafeBufferPointer { a in b.withUnsafeBufferPointer { a.precedes($0) } }
     }
 
     // MARK: Places

@@ -7,6 +7,18 @@ private enum ScoredSet {
     case sorted(SortedSetValue)
     case plain(SetValue)
 
+    /// Returns nil for a value of another type.
+    init?(_ value: Value?) {
+        guard let value else {
+            self = .none
+            return
+        }
+        guard let set = SortedSetValue.unwrap(value).map(Self.sorted) ?? SetValue.unwrap(value).map(Self.plain) else {
+            return nil
+        }
+        self = set
+    }
+
     var count: Int {
         switch self {
         case .none: 0
@@ -27,7 +39,7 @@ private enum ScoredSet {
     func forEach(_ body: ([UInt8], Double) -> Bool) {
         switch self {
         case .none: break
-        case .sorted(let set): set.scores.forEach { _, member, score in body(member, score) }
+        case .sorted(let set): set.forEachPlace(body)
         case .plain(let set): for member in set.all { guard body(member, 1) else { return } }
         }
     }
@@ -124,12 +136,8 @@ extension Keyspace {
         var algebra = SortedSetAlgebra(operation: operation, inputs: [])
         var index = first + 1
         for key in call.arguments[index..<(index + Int(count))] {
-            switch lookUp(call.database, key) {
-            case nil: algebra.inputs.append(SortedSetAlgebra.Input(set: .none))
-            case .sortedSet(let held)?: algebra.inputs.append(SortedSetAlgebra.Input(set: .sorted(held.content)))
-            case .set(let held)?: algebra.inputs.append(SortedSetAlgebra.Input(set: .plain(held.content)))
-            default: throw .wrongType
-            }
+            guard let set = ScoredSet(lookUp(call.database, key)) else { throw .wrongType }
+            algebra.inputs.append(SortedSetAlgebra.Input(set: set))
         }
         index += Int(count)
         let mayWeigh = operation != .difference && !isCount
@@ -175,13 +183,11 @@ extension Keyspace {
         _ reply: inout RESPWriter
     ) throws(CommandError) {
         let algebra = try algebra(call, operation, name, first: 1)
-        var scores = makeContainer(SortedSetValue.self).scores
+        var scores = KeyTable<Double>(seed: containerSeed)
         algebra.run(into: &scores)
         let result = SortedSetValue(scores)
         beginRows(result.count, withScores: algebra.withScores, &reply)
-        try result.rows.forEach(0..<result.count) { (row) throws(CommandError) in
-            write(row, withScores: algebra.withScores, &reply)
-        }
+        result.forEach(0..<result.count) { Keyspace.write($0, $1, withScores: algebra.withScores, &reply) }
     }
 
     mutating func zalgebraStore(
@@ -191,7 +197,7 @@ extension Keyspace {
         _ reply: inout RESPWriter
     ) throws(CommandError) {
         let algebra = try algebra(call, operation, name, first: 2)
-        var scores = makeContainer(SortedSetValue.self).scores
+        var scores = KeyTable<Double>(seed: containerSeed)
         algebra.run(into: &scores)
         storeResult(call, call[1], SortedSetValue(scores), .sortedSet, name)
         reply.integer(scores.count)
@@ -199,7 +205,7 @@ extension Keyspace {
 
     mutating func zintercard(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         let algebra = try algebra(call, .intersection, "zintercard", first: 1, isCount: true)
-        var scores = makeContainer(SortedSetValue.self).scores
+        var scores = KeyTable<Double>(seed: containerSeed)
         algebra.run(into: &scores)
         reply.integer(scores.count)
     }

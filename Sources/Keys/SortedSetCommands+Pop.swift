@@ -39,7 +39,7 @@ extension Keyspace {
     private func firstSortedSet(_ keys: ArraySlice<[UInt8]>, _ call: Call) throws(CommandError) -> [UInt8]? {
         for key in keys {
             guard let value = peek(call.database, key) else { continue }
-            if case .sortedSet = value { return key }
+            if SortedSetValue.unwrap(value) != nil { return key }
             if !call.isRetry { throw .wrongType }
         }
         return nil

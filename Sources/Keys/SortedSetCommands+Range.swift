@@ -49,7 +49,7 @@ struct RangeOptions {
         range = try SortedSetRange(known, call, min: first + (swaps ? 2 : 1), max: first + (swaps ? 1 : 2))
     }
 
-    func ranks(in rows: SortedRows) -> Range<Int> {
+    func ranks(in rows: SortedSetValue) -> Range<Int> {
         let ranks = range.ranks(in: rows)
         if case .rank = range {
             // In a reversed range, ranks count from the highest score.
@@ -66,10 +66,10 @@ struct RangeOptions {
 extension Keyspace {
     mutating func zrange(_ call: Call, _ options: RangeOptions, _ reply: inout RESPWriter) throws(CommandError) {
         guard let set = try lookUp(SortedSetValue.self, call.database, call[1]) else { return reply.array(0) }
-        let ranks = options.ranks(in: set.rows)
+        let ranks = options.ranks(in: set)
         beginRows(ranks.count, withScores: options.withScores, &reply)
-        try set.rows.forEach(ranks, reversed: options.reversed) { (row) throws(CommandError) in
-            write(row, withScores: options.withScores, &reply)
+        set.forEach(ranks, reversed: options.reversed) { score, member in
+            Keyspace.write(score, member, withScores: options.withScores, &reply)
         }
     }
 
@@ -78,11 +78,9 @@ extension Keyspace {
         _ options: RangeOptions,
         _ reply: inout RESPWriter
     ) throws(CommandError) {
-        var scores = makeContainer(SortedSetValue.self).scores
+        var scores = KeyTable<Double>(seed: containerSeed)
         if let set = try lookUp(SortedSetValue.self, call.database, call[2]) {
-            try set.rows.forEach(options.ranks(in: set.rows)) { (row) throws(CommandError) in
-                scores.insert(row.member, row.score)
-            }
+            for row in set.rows(options.ranks(in: set)) { scores.insert(row.member, row.score) }
         }
         storeResult(call, call[1], SortedSetValue(scores), .sortedSet, "zrangestore")
         reply.integer(scores.count)
@@ -95,7 +93,7 @@ extension Keyspace {
     ) throws(CommandError) {
         let range = try SortedSetRange(kind, call, min: 2, max: 3)
         let set = try lookUp(SortedSetValue.self, call.database, call[1])
-        reply.integer(set.map { range.ranks(in: $0.rows).count } ?? 0)
+        reply.integer(set.map { range.ranks(in: $0).count } ?? 0)
     }
 
     mutating func zremrange(
@@ -107,7 +105,7 @@ extension Keyspace {
         let range = try SortedSetRange(kind, call, min: 2, max: 3)
         let removed = try modify(SortedSetValue.self, call, call[1], creating: false) {
             (set, keys) throws(CommandError) in
-            let removed = set.remove(ranks: range.ranks(in: set.rows)).count
+            let removed = set.remove(ranks: range.ranks(in: set)).count
             if removed > 0 {
                 keys.touch(call.database, call[1])
                 keys.notify(.sortedSet, event, call.database, call[1])

@@ -391,6 +391,9 @@ private struct AddOptions {
         if self.isIncrement, rest > 2 { throw .message("ERR INCR option supports a single increment-element pair") }
     }
 
+    /// True if the old score of a member does not matter, which saves a search.
+    var isPlain: Bool { !(onlyNew || onlyOld || onlyGreater || onlyLess || isIncrement) }
+
     /// Returns the new score of a member, or nil if it stays the same.
     func score(_ given: Double, old: Double?) throws(CommandError) -> Double? {
         guard let old else { return onlyOld ? nil : given }
@@ -418,9 +421,9 @@ extension Keyspace {
             (set, keys) throws(CommandError) in
             for (index, number) in given.enumerated() {
                 let member = call[options.first + 2 * index + 1]
-                score = try options.score(number, old: set.score(of: member))
+                score = try options.isPlain ? number : options.score(number, old: set.score(of: member))
                 guard let score else { continue }
-                switch set.set(member, score) {
+                switch set.set(member, score, keys.packing) {
                 case .added: added += 1
                 case .changed: changed += 1
                 case .unchanged: break
@@ -475,15 +478,14 @@ extension Keyspace {
         }
         let withScore = call.count == 4
         if withScore, !call.isWord(3, "withscore") { throw .syntax }
-        guard let set = try lookUp(SortedSetValue.self, call.database, call[1]), let score = set.score(of: call[2])
+        guard let set = try lookUp(SortedSetValue.self, call.database, call[1]), let rank = set.rank(of: call[2])
         else {
             if withScore { reply.nullArray() } else { reply.null() }
             return
         }
-        let rank = set.rows.rank(of: SortedRows.Row(score: score, member: call[2]))
         if withScore { reply.array(2) }
         reply.integer(reversed ? set.count - 1 - rank : rank)
-        if withScore { reply.double(score) }
+        if withScore, let score = set.score(of: call[2]) { reply.double(score) }
     }
 
     mutating func zscan(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
@@ -492,18 +494,9 @@ extension Keyspace {
             return MemberScan.writeNothing(&reply)
         }
         let scan = try MemberScan(call, cursor: cursor)
-        var next: UInt64 = 0
         var found: [SortedRows.Row] = []
-        if set.count <= configuration.zsetMaxListpackEntries {
-            // A small set is returned at once and in order, as in Redis.
-            try set.rows.forEach(0..<set.count) { (row) throws(CommandError) in
-                if scan.matches(row.member) { found.append(row) }
-            }
-        } else {
-            next = set.scores.scan(cursor, scan.wanted) { slot in
-                let member = set.scores.key(at: slot)
-                if scan.matches(member) { found.append(SortedRows.Row(score: set.scores[slot], member: member)) }
-            }
+        let next = set.scan(cursor, scan.wanted, wholeMax: configuration.zsetMaxListpackEntries) { row in
+            if scan.matches(row.member) { found.append(row) }
         }
         reply.array(2)
         reply.bulk(self.cursor(at: next))
@@ -518,7 +511,7 @@ extension Keyspace {
     mutating func zrandmember(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         guard call.count > 2 else {
             guard let set = try lookUp(SortedSetValue.self, call.database, call[1]) else { return reply.null() }
-            return reply.bulk(set.scores.key(at: set.scores.randomSlot(&random)))
+            return reply.bulk(set.row(at: Int(random.below(UInt64(set.count)))).member)
         }
         let count = try call.randomCount(2)
         let withScores = call.count > 3
@@ -530,20 +523,15 @@ extension Keyspace {
         if count > 0 {
             let places = distinct(Int(count), below: set.count)
             beginRows(places.count, withScores: withScores, &reply)
-            for place in places { write(set.scores, Int32(place), withScores: withScores, &reply) }
+            for place in places { write(set.row(at: place), withScores: withScores, &reply) }
         } else {
             let mark = reply.count
             beginRows(Int(count.magnitude), withScores: withScores, &reply)
             for _ in 0..<count.magnitude {
-                write(set.scores, set.scores.randomSlot(&random), withScores: withScores, &reply)
+                write(set.row(at: Int(random.below(UInt64(set.count)))), withScores: withScores, &reply)
                 try checkLength(reply, from: mark)
             }
         }
-    }
-
-    private func write(_ scores: KeyTable<Double>, _ slot: Int32, withScores: Bool, _ reply: inout RESPWriter) {
-        let row = SortedRows.Row(score: scores[slot], member: scores.key(at: slot))
-        write(row, withScores: withScores, &reply)
     }
 
     // MARK: Rows
@@ -553,9 +541,13 @@ extension Keyspace {
         reply.array(withScores && !reply.isRESP3 ? count * 2 : count)
     }
 
-    func write(_ row: SortedRows.Row, withScores: Bool, _ reply: inout RESPWriter) {
+    private func write(_ row: SortedRows.Row, withScores: Bool, _ reply: inout RESPWriter) {
+        row.member.withUnsafeBufferPointer { Keyspace.write(row.score, $0, withScores: withScores, &reply) }
+    }
+
+    static func write(_ score: Double, _ member: BorrowedBytes, withScores: Bool, _ reply: inout RESPWriter) {
         if withScores, reply.isRESP3 { reply.array(2) }
-        reply.bulk(row.member)
-        if withScores { reply.double(row.score) }
+        reply.bulk(member)
+        if withScores { reply.double(score) }
     }
 }

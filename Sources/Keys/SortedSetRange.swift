@@ -25,9 +25,9 @@ struct ScoreRange {
         return (value, excludes)
     }
 
-    func ranks(in rows: SortedRows) -> Range<Int> {
-        let low = rows.rank { excludesMin ? $0.score <= min : $0.score < min }
-        let high = rows.rank { excludesMax ? $0.score < max : $0.score <= max }
+    func ranks(in rows: SortedSetValue) -> Range<Int> {
+        let low = rows.rank { score, _ in excludesMin ? score <= min : score < min }
+        let high = rows.rank { score, _ in excludesMax ? score < max : score <= max }
         return low..<Swift.max(low, high)
     }
 }
@@ -59,22 +59,32 @@ struct LexRange {
         }
     }
 
-    func ranks(in rows: SortedRows) -> Range<Int> {
+    func ranks(in rows: SortedSetValue) -> Range<Int> {
         let low =
             switch min {
             case .first: 0
             case .last: rows.count
-            case .including(let text): rows.rank { SortedRows.precedes($0.member, text) }
-            case .excluding(let text): rows.rank { !SortedRows.precedes(text, $0.member) }
+            case .including(let text): rows.count(below: text)
+            case .excluding(let text): rows.count(upTo: text)
             }
         let high =
             switch max {
             case .first: 0
             case .last: rows.count
-            case .including(let text): rows.rank { !SortedRows.precedes(text, $0.member) }
-            case .excluding(let text): rows.rank { SortedRows.precedes($0.member, text) }
+            case .including(let text): rows.count(upTo: text)
+            case .excluding(let text): rows.count(below: text)
             }
         return low..<Swift.max(low, high)
+    }
+}
+
+extension SortedSetValue {
+    fileprivate func count(below text: [UInt8]) -> Int {
+        text.withUnsafeBufferPointer { text in rank { _, member in member.precedes(text) } }
+    }
+
+    fileprivate func count(upTo text: [UInt8]) -> Int {
+        text.withUnsafeBufferPointer { text in rank { _, member in !text.precedes(member) } }
     }
 }
 
@@ -83,7 +93,7 @@ struct RankRange {
     var start: Int64
     var stop: Int64
 
-    func ranks(in rows: SortedRows) -> Range<Int> {
+    func ranks(in rows: SortedSetValue) -> Range<Int> {
         let count = Int64(rows.count)
         let low = start < 0 ? Swift.max(0, start + count) : start
         let high = stop < 0 ? stop + count : Swift.min(stop, count - 1)
@@ -112,7 +122,7 @@ enum SortedSetRange {
         }
     }
 
-    func ranks(in rows: SortedRows) -> Range<Int> {
+    func ranks(in rows: SortedSetValue) -> Range<Int> {
         switch self {
         case .rank(let range): range.ranks(in: rows)
         case .score(let range): range.ranks(in: rows)

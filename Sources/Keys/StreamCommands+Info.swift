@@ -138,7 +138,7 @@ extension StreamValue {
         reply.row("recorded-first-entry-id", firstEntryID)
         if isFull { return writeFull(limit: count == 0 ? .max : count, &reply) }
         reply.row("groups", groups.count)
-        for (name, id) in [("first-entry", nodes.first?.ids.first), ("last-entry", lastEntryID)] {
+        for (name, id) in [("first-entry", nodes.first?.id(at: 0)), ("last-entry", lastEntryID)] {
             reply.bulk(name)
             if let id, let entry = entry(id) { StreamValue.write(id, entry, &reply) } else { reply.null() }
         }

@@ -261,9 +261,9 @@ extension StreamValue {
         guard let start = self[group: group].lastID.next else { return reply.array(0) }
         var ids: [StreamID] = []
         let mark = reply.count
-        forEach(from: start, to: .max) { id, entry in
-            ids.append(id)
-            StreamValue.write(id, entry, &reply)
+        forEach(from: start, to: .max) { entry in
+            ids.append(entry.id)
+            StreamValue.write(entry, &reply)
             return ids.count < limit
         }
         reply.insertArray(ids.count, at: mark)

@@ -399,13 +399,8 @@ extension Keyspace {
         if case .given(.zero) = options.id {
             throw .message("ERR The ID specified in XADD must be greater than 0-0")
         }
-        var entry = RESPWriter()
-        entry.array(call.count - fields)
-        var size = 0
-        for index in fields..<call.count {
-            size += call[index].count
-            entry.bulk(call[index])
-        }
+        let words = call.arguments[fields...]
+        let size = words.reduce(0) { $0 + $1.count }
         let added = try modify(StreamValue.self, call, call[1], creating: options.createsStream) {
             (stream, keys) throws(CommandError) -> (id: StreamID, trimmed: Int) in
             if stream.lastID == .max {
@@ -417,7 +412,7 @@ extension Keyspace {
             guard size <= StreamCommands.entryBytesMax else {
                 throw .message("ERR Elements are too large to be stored")
             }
-            stream.append(id, entry.bytes, keys.configuration)
+            stream.append(id, words, keys.configuration)
             return (id, options.trim.map { stream.trim($0) } ?? 0)
         }
         guard let added else { return reply.null() }
@@ -515,10 +510,16 @@ extension Keyspace {
 
 extension StreamValue {
     /// Writes an entry: its ID and the array of its fields and values.
-    static func write(_ id: StreamID, _ entry: ArraySlice<UInt8>, _ reply: inout RESPWriter) {
+    static func write(_ id: StreamID, _ entry: [UInt8], _ reply: inout RESPWriter) {
         reply.array(2)
         reply.bulk(id)
         reply.raw(entry)
+    }
+
+    static func write(_ entry: StreamNode.Entry, _ reply: inout RESPWriter) {
+        reply.array(2)
+        reply.bulk(entry.id)
+        entry.appendReply(to: &reply.bytes)
     }
 
     /// Writes an array of the entries between two IDs, both included, but at most `limit` entries.
@@ -532,8 +533,8 @@ extension StreamValue {
         let mark = reply.count
         var written = 0
         if limit > 0 {
-            forEach(from: start, to: end, reversed: reversed) { id, entry in
-                StreamValue.write(id, entry, &reply)
+            forEach(from: start, to: end, reversed: reversed) { entry in
+                StreamValue.write(entry, &reply)
                 written += 1
                 return written < limit
             }

@@ -12,9 +12,11 @@ extension StreamValue {
             writer.writeVarint(UInt64(node.count))
             writer.writeVarint(UInt64(node.deletedCount))
             writer.write(node.lastID)
-            for index in 0..<node.count {
-                writer.write(node.ids[index])
-                writer.writeBytes(node[index])
+            node.forEach(0..<node.count) { entry in
+                writer.write(entry.id)
+                writer.writeVarint(UInt64(entry.replyBytes))
+                entry.appendReply(to: &writer.bytes)
+                return true
             }
         }
         writer.writeVarint(UInt64(groups.count))
@@ -25,15 +27,15 @@ extension StreamValue {
         let lastID = try reader.readStreamID()
         let maxDeletedID = try reader.readStreamID()
         let entriesAdded = Int64(bitPattern: try reader.read(UInt64.self))
-        var nodes: Deque<Node> = []
+        var nodes: Deque<StreamNode> = []
         var previous: StreamID?
         // Each node and each group takes more than one byte.
         for _ in 0..<(try reader.readCount(limit: reader.remaining, "stream nodes")) {
-            let node = try Node(from: &reader, after: previous)
-            previous = node.ids.last
+            let node = try StreamNode(from: &reader, after: previous)
+            previous = node.newestID
             nodes.append(node)
         }
-        if let last = nodes.last?.ids.last, last > lastID { throw .malformed("stream ID") }
+        if let last = nodes.last?.newestID, last > lastID { throw .malformed("stream ID") }
         var groups: [StreamGroup] = []
         for _ in 0..<(try reader.readCount(limit: reader.remaining, "stream groups")) {
             let group = try StreamGroup(from: &reader)
@@ -49,31 +51,30 @@ extension StreamValue {
     }
 }
 
-extension StreamValue.Node {
+extension StreamNode {
     fileprivate init(from reader: inout ByteReader, after previous: StreamID?) throws(DecodeError) {
         let count = try reader.readCount(limit: reader.remaining / 17, "stream entries")
         let deleted = try reader.readCount(limit: Int(Int32.max), "stream entries")
         let lastID = try reader.readStreamID()
-        var ids: [StreamID] = []
-        var ends: [Int] = []
-        var content: [UInt8] = []
+        self.init()
+        var before = previous
         for _ in 0..<count {
             let id = try reader.readStreamID()
-            if let before = ids.last ?? previous, id <= before { throw .malformed("stream ID") }
-            ids.append(id)
+            if let before, id <= before { throw .malformed("stream ID") }
+            before = id
             let length = try reader.readCount(limit: reader.remaining, "stream entry")
-            let entry = try reader.readRaw(count: length)
-            guard StreamValue.Node.isEntry(entry) else { throw .malformed("stream entry") }
-            content.append(contentsOf: entry)
-            ends.append(content.count)
+            guard let words = StreamNode.words(try reader.readRaw(count: length)) else {
+                throw .malformed("stream entry")
+            }
+            append(id, words[...])
         }
-        guard let last = ids.last, last <= lastID else { throw .malformed("stream ID") }
-        self.init(ids: ids, ends: ends, content: content, deletedCount: deleted, lastID: lastID)
+        guard count > 0, newestID <= lastID else { throw .malformed("stream ID") }
+        noteDeleted(deleted, lastID: lastID)
+        trim()
     }
 
-    /// An entry is sent to clients as it is, so it must be what `RESPWriter` writes: an array of at least two bulk
-    /// strings.
-    private static func isEntry(_ bytes: UnsafeRawBufferPointer) -> Bool {
+    /// Returns the fields and values of an entry, or nil unless it is a RESP array of pairs of bulk strings.
+    private static func words(_ bytes: UnsafeRawBufferPointer) -> [[UInt8]]? {
         var position = 0
         /// Reads `kind`, a number and the end of the line.
         func header(_ kind: UInt8) -> Int? {
@@ -85,14 +86,16 @@ extension StreamValue.Node {
             position = end + 2
             return Decimal.integer(bytes[start..<end]).map(Int.init)
         }
-        guard let count = header(UInt8(ascii: "*")), count > 0, count % 2 == 0 else { return false }
+        guard let count = header(UInt8(ascii: "*")), count > 0, count % 2 == 0 else { return nil }
+        var words: [[UInt8]] = []
         for _ in 0..<count {
             guard let length = header(UInt8(ascii: "$")), length >= 0, length <= bytes.count - position - 2,
                 bytes[position + length] == 13, bytes[position + length + 1] == 10
-            else { return false }
+            else { return nil }
+            words.append([UInt8](UnsafeRawBufferPointer(rebasing: bytes[position..<position + length])))
             position += length + 2
         }
-        return position == bytes.count
+        return position == bytes.count ? words : nil
     }
 }
 

@@ -5,68 +5,10 @@ import RESP
 /// A stream.
 ///
 /// Entries are stored in nodes of at most `stream-node-max-entries`, as in Redis, where `MAXLEN ~` removes whole nodes.
-/// A node has one array of bytes with its entries as RESP, so that reading an entry only copies bytes. Sources of the
-/// rules on IDs, trimming and the arithmetic of groups: https://redis.io/docs/latest/develop/data-types/streams/ and
-/// Redis 7.0's t_stream.c.
+/// Sources of the rules on IDs, trimming and the arithmetic of groups:
+/// https://redis.io/docs/latest/develop/data-types/streams/ and Redis 7.0's t_stream.c.
 package struct StreamValue: ContainerValue {
-    /// Consecutive entries. No node is empty.
-    struct Node: Sendable {
-        private(set) var ids: [StreamID] = []
-        /// The end of each entry in `content`.
-        private(set) var ends: [Int] = []
-        /// For each entry, an array of fields and values, in RESP.
-        private(set) var content: [UInt8] = []
-        /// The number of removed entries. They still count towards the node's limits.
-        private(set) var deletedCount = 0
-        /// The ID of the last entry that was added, even if it is deleted. Trimming by ID depends on it.
-        private(set) var lastID = StreamID.zero
-
-        var count: Int { ids.count }
-        var byteEstimate: Int { content.count + ids.count * 24 + 128 }
-
-        mutating func append(_ id: StreamID, _ entry: [UInt8]) {
-            ids.append(id)
-            content.append(contentsOf: entry)
-            ends.append(content.count)
-            lastID = id
-        }
-
-        subscript(index: Int) -> ArraySlice<UInt8> { content[(index == 0 ? 0 : ends[index - 1])..<ends[index]] }
-
-        /// Returns the index of the first entry whose ID is not less than `id`.
-        func index(from id: StreamID) -> Int {
-            var low = 0
-            var high = ids.count
-            while low < high {
-                let middle = (low + high) / 2
-                if ids[middle] < id { low = middle + 1 } else { high = middle }
-            }
-            return low
-        }
-
-        mutating func remove(_ range: Range<Int>) {
-            guard !range.isEmpty else { return }
-            let start = range.lowerBound == 0 ? 0 : ends[range.lowerBound - 1]
-            let length = ends[range.upperBound - 1] - start
-            content.removeSubrange(start..<(start + length))
-            ids.removeSubrange(range)
-            ends.removeSubrange(range)
-            for index in range.lowerBound..<ends.count { ends[index] -= length }
-            deletedCount += range.count
-        }
-
-        init() {}
-
-        init(ids: [StreamID], ends: [Int], content: [UInt8], deletedCount: Int, lastID: StreamID) {
-            self.ids = ids
-            self.ends = ends
-            self.content = content
-            self.deletedCount = deletedCount
-            self.lastID = lastID
-        }
-    }
-
-    private(set) var nodes: Deque<Node> = []
+    private(set) var nodes: Deque<StreamNode> = []
     private(set) var length = 0
     /// The greatest ID that was ever added, or the one that XSETID has set.
     var lastID = StreamID.zero
@@ -77,45 +19,38 @@ package struct StreamValue: ContainerValue {
     /// Sorted by name.
     private(set) var groups: [StreamGroup] = []
     private var entryBytes = 0
+    private var entryFootprint = 0
     private var groupBytes = 0
 
     package init(seed: UInt64) {}
 
     package var isEmpty: Bool { length == 0 }
     package static var staysWhenEmpty: Bool { true }
-    package static func unwrap(_ value: Value) -> StreamValue? {
-        if case .stream(let held) = value { held.content } else { nil }
+    package init?(_ packed: PackedBytes) { return nil }
+    package var packedBytes: PackedBytes? { nil }
+    package static func box(in value: Value) -> Boxed<StreamValue>? {
+        if case .stream(let held) = value { held } else { nil }
     }
-    package var wrapped: Value { .stream(Boxed(self)) }
+    package static func value(of box: Boxed<StreamValue>) -> Value { .stream(box) }
 
-    package static func change<R>(
-        _ value: inout Value,
-        _ body: (inout StreamValue) throws(CommandError) -> R
-    ) throws(CommandError) -> R? {
-        guard case .stream(var held) = value else { return nil }
-        // `held` must be the only reference, so that the stream changes in place.
-        value = .taken
-        defer { value = .stream(held) }
-        return try body(&held.content)
-    }
-
-    /// The estimated memory in bytes.
     package var byteEstimate: Int { 96 + entryBytes + groupBytes }
+    package var footprint: Int { 3 * MemoryCosts.allocation + entryFootprint + groupBytes }
 
     /// The ID of the first existing entry; 0-0 if there is none.
-    var firstEntryID: StreamID { nodes.first?.ids.first ?? .zero }
+    var firstEntryID: StreamID { nodes.first?.id(at: 0) ?? .zero }
     /// The ID of the last existing entry.
-    var lastEntryID: StreamID? { nodes.last?.ids.last }
+    var lastEntryID: StreamID? { nodes.last?.newestID }
 
     // MARK: Entries
 
-    /// Appends an entry whose ID is greater than `lastID`.
-    mutating func append(_ id: StreamID, _ entry: [UInt8], _ configuration: KeyspaceConfiguration) {
-        if !fitsLast(entry.count, configuration) {
-            nodes.append(Node())
-            entryBytes += nodes[nodes.count - 1].byteEstimate
+    /// Appends an entry with these fields and values, whose ID is greater than `lastID`.
+    mutating func append(_ id: StreamID, _ words: ArraySlice<[UInt8]>, _ configuration: KeyspaceConfiguration) {
+        if !fitsLast(StreamNode.replyBytes(words), configuration) {
+            if !nodes.isEmpty { nodes[nodes.count - 1].trim() }
+            nodes.append(StreamNode())
+            measure(nodes.count - 1, 1)
         }
-        change(nodes.count - 1) { $0.append(id, entry) }
+        change(nodes.count - 1) { $0.append(id, words) }
         length += 1
         lastID = id
         entriesAdded &+= 1
@@ -126,17 +61,23 @@ package struct StreamValue: ContainerValue {
         let entries = configuration.streamNodeMaxEntries
         if entries > 0, last.count + last.deletedCount >= entries { return false }
         let bound = configuration.streamNodeMaxBytes
-        return last.content.count + bytes < (bound > 0 ? min(Int(bound), 1 << 30) : 1 << 30)
+        return last.replyBytes + bytes < (bound > 0 ? min(Int(bound), 1 << 30) : 1 << 30)
     }
 
-    private mutating func change(_ node: Int, _ body: (inout Node) -> Void) {
-        entryBytes -= nodes[node].byteEstimate
+    /// Adds the memory of a node to the estimates (1), or takes it away (-1).
+    private mutating func measure(_ node: Int, _ sign: Int) {
+        entryBytes += sign * nodes[node].byteEstimate
+        entryFootprint += sign * nodes[node].footprint
+    }
+
+    private mutating func change(_ node: Int, _ body: (inout StreamNode) -> Void) {
+        measure(node, -1)
         body(&nodes[node])
-        entryBytes += nodes[node].byteEstimate
+        measure(node, 1)
     }
 
     private mutating func removeNode(_ node: Int) {
-        entryBytes -= nodes[node].byteEstimate
+        measure(node, -1)
         length -= nodes[node].count
         nodes.remove(at: node)
     }
@@ -147,8 +88,7 @@ package struct StreamValue: ContainerValue {
         var high = nodes.count
         while low < high {
             let middle = (low + high) / 2
-            let node = nodes[middle]
-            if node.ids[node.count - 1] < id { low = middle + 1 } else { high = middle }
+            if nodes[middle].newestID < id { low = middle + 1 } else { high = middle }
         }
         return low
     }
@@ -157,13 +97,21 @@ package struct StreamValue: ContainerValue {
         let node = nodeIndex(from: id)
         guard node < nodes.count else { return nil }
         let index = nodes[node].index(from: id)
-        return index < nodes[node].count && nodes[node].ids[index] == id ? (node, index) : nil
+        return index < nodes[node].count && nodes[node].id(at: index) == id ? (node, index) : nil
     }
 
     func contains(_ id: StreamID) -> Bool { find(id) != nil }
 
     /// The entry's fields and values as a RESP array.
-    func entry(_ id: StreamID) -> ArraySlice<UInt8>? { find(id).map { nodes[$0.node][$0.index] } }
+    func entry(_ id: StreamID) -> [UInt8]? {
+        guard let (node, index) = find(id) else { return nil }
+        var reply: [UInt8] = []
+        nodes[node].forEach(index..<index + 1) { entry in
+            entry.appendReply(to: &reply)
+            return true
+        }
+        return reply
+    }
 
     /// Removes an entry. Returns false if it does not exist.
     mutating func remove(_ id: StreamID) -> Bool {
@@ -179,32 +127,21 @@ package struct StreamValue: ContainerValue {
     }
 
     /// Calls `body` for the entries between two IDs, both included, until it returns false.
-    func forEach(
-        from start: StreamID,
-        to end: StreamID,
-        reversed: Bool = false,
-        _ body: (StreamID, ArraySlice<UInt8>) -> Bool
-    ) {
+    func forEach(from start: StreamID, to end: StreamID, reversed: Bool = false, _ body: (StreamNode.Entry) -> Bool) {
         guard start <= end else { return }
         guard reversed else {
-            for place in nodeIndex(from: start)..<nodes.count {
+            let first = nodeIndex(from: start)
+            for place in first..<nodes.count {
                 let node = nodes[place]
-                for index in node.index(from: start)..<node.count {
-                    let id = node.ids[index]
-                    guard id <= end, body(id, node[index]) else { return }
-                }
+                let range = (place == first ? node.index(from: start) : 0)..<node.count
+                guard node.forEach(range, { $0.id <= end && body($0) }) else { return }
             }
             return
         }
         for place in stride(from: min(nodeIndex(from: end), nodes.count - 1), through: 0, by: -1) {
             let node = nodes[place]
-            var index = node.index(from: end)
-            if index == node.count || node.ids[index] > end { index -= 1 }
-            while index >= 0 {
-                let id = node.ids[index]
-                guard id >= start, body(id, node[index]) else { return }
-                index -= 1
-            }
+            let range = 0..<(node.newestID > end ? end.next.map(node.index) ?? node.count : node.count)
+            guard node.forEach(range, reversed: true, { $0.id >= start && body($0) }) else { return }
         }
     }
 
@@ -314,8 +251,8 @@ package struct StreamValue: ContainerValue {
     mutating func advance(_ group: Int, over end: StreamID) {
         guard let start = groups[group].lastID.next else { return }
         var ids: [StreamID] = []
-        forEach(from: start, to: end) { id, _ in
-            ids.append(id)
+        forEach(from: start, to: end) { entry in
+            ids.append(entry.id)
             return true
         }
         for id in ids { advance(group, to: id) }
@@ -348,11 +285,11 @@ package struct StreamValue: ContainerValue {
 
     // MARK: Snapshot
 
-    init(nodes: Deque<Node>, groups: [StreamGroup]) {
+    init(nodes: Deque<StreamNode>, groups: [StreamGroup]) {
         self.nodes = nodes
         self.groups = groups
         length = nodes.reduce(0) { $0 + $1.count }
-        entryBytes = nodes.reduce(0) { $0 + $1.byteEstimate }
+        for node in nodes.indices { measure(node, 1) }
         groupBytes = groups.reduce(0) { $0 + $1.byteEstimate }
     }
 }

@@ -256,21 +256,21 @@ extension Keyspace {
     /// Writes the string at a place. Returns false if the value has another type.
     private func writeString(_ database: Int, _ slot: Int32, _ reply: inout RESPWriter) -> Bool {
         // Without a copy, which would need an array.
-        let isShort = databases.withUnsafeBufferPointer {
-            Keyspace.writeShortString(at: slot, in: $0[database].objects, &reply)
+        let isWritten = databases.withUnsafeBufferPointer {
+            Keyspace.writeStoredString(at: slot, in: $0[database].objects, &reply)
         }
-        if isShort { return true }
+        if isWritten { return true }
         guard let bytes = value(database, at: slot).stringBytes else { return false }
         reply.bulk(bytes)
         return true
     }
 
-    private static func writeShortString(
+    private static func writeStoredString(
         at slot: Int32,
         in objects: borrowing ObjectTable,
         _ reply: inout RESPWriter
     ) -> Bool {
-        objects.withShortString(at: slot) { reply.bulk($0) } != nil
+        objects.withString(at: slot) { reply.bulk($0) } != nil
     }
 
     fileprivate mutating func getMany(_ call: Call, _ reply: inout RESPWriter) {

@@ -24,6 +24,8 @@ package protocol TableChunk: Sendable {
     mutating func append(_ key: [UInt8], _ hash: UInt32, next: Int32, _ content: Content)
     mutating func removeLast() -> Entry
     mutating func replace(_ index: Int, with entry: Entry)
+    /// Gives back unused capacity, when the chunk is full.
+    mutating func trim()
 }
 
 /// Entries with an array for each key.
@@ -66,4 +68,5 @@ package struct EntryChunk<Value: Sendable>: TableChunk {
 
     package mutating func removeLast() -> Entry { entries.removeLast() }
     package mutating func replace(_ index: Int, with entry: Entry) { entries[index] = entry }
+    package mutating func trim() {}
 }

@@ -5,7 +5,9 @@ package enum Value: Sendable {
     case string([UInt8])
     /// A string that is a canonical 64-bit integer.
     case integer(Int64)
-    // These are in boxes, so that the rows of the databases stay small. Most rows are strings.
+    /// A small list, hash, set or sorted set. `ContainerValue.unwrap` finds either form of its type.
+    case packed(PackedBytes)
+    // The large forms are in boxes, so that a value stays small.
     case list(Boxed<ListValue>)
     case hash(Boxed<HashValue>)
     case set(Boxed<SetValue>)
@@ -28,8 +30,6 @@ package enum Value: Sendable {
         }
     }
 
-    var isTaken: Bool { if case .taken = self { true } else { false } }
-
     /// The type that `TYPE` reports.
     package var typeName: String {
         switch self {
@@ -40,6 +40,14 @@ package enum Value: Sendable {
         case .sortedSet: "zset"
         case .stream: "stream"
         case .taken: "none"
+        case .packed(let packed):
+            switch packed.kind {
+            case .list: "list"
+            case .hash: "hash"
+            case .integers, .words: "set"
+            case .sortedSet: "zset"
+            case .streamNode: preconditionFailure("a node is no value")
+            }
         }
     }
 }
@@ -74,17 +82,20 @@ package protocol ContainerValue: Sendable {
     var isEmpty: Bool { get }
     /// True if an empty container stays (streams).
     static var staysWhenEmpty: Bool { get }
-    /// Returns this type's value in `value`, or nil if `value` holds another type.
-    static func unwrap(_ value: Value) -> Self?
-    var wrapped: Value { get }
-    /// Changes this type's value in `value` in place. Returns nil if `value` holds another type.
-    static func change<R>(
-        _ value: inout Value,
-        _ body: (inout Self) throws(CommandError) -> R
-    ) throws(CommandError) -> R?
 
-    /// The estimated memory in bytes. Cheap to compute.
+    /// Returns nil if the bytes are those of another type.
+    init?(_ packed: PackedBytes)
+    /// The container, if all of it is in one piece.
+    var packedBytes: PackedBytes? { get }
+    /// Returns the box of this type's large form, or nil if `value` holds something else.
+    static func box(in value: Value) -> Boxed<Self>?
+    static func value(of box: Boxed<Self>) -> Value
+
+    /// The estimated memory in bytes at feature levels 1 and 2, whose programs had an array for each element. Replicas
+    /// evict by it, so it must never change. Cheap to compute.
     var byteEstimate: Int { get }
+    /// The same from level 3 on, where it is close to what the container takes. It only depends on what `encode` writes.
+    var footprint: Int { get }
     /// The earliest deadline of an element, or 0. Only the fields of hashes have deadlines.
     var nextDeadline: Int64 { get }
     /// Writes everything that the container's behaviour depends on.
@@ -96,27 +107,56 @@ package protocol ContainerValue: Sendable {
 extension ContainerValue {
     package static var staysWhenEmpty: Bool { false }
     package var nextDeadline: Int64 { 0 }
+
+    /// Returns this type's value in `value`, or nil if `value` holds another type.
+    @inline(__always)
+    package static func unwrap(_ value: Value) -> Self? {
+        if case .packed(let packed) = value { Self(packed) } else { box(in: value)?.content }
+    }
+
+    package var wrapped: Value { packedBytes.map { .packed($0) } ?? Self.value(of: Boxed(self)) }
+
+    /// The same for a container that has a box already. One that has become small leaves it.
+    static func wrap(_ box: Boxed<Self>) -> Value { box.content.packedBytes.map { .packed($0) } ?? value(of: box) }
+
+    /// Changes this type's value in `value` in place. Returns nil if `value` holds another type.
+    package static func change<R>(
+        _ value: inout Value,
+        _ body: (inout Self) throws(CommandError) -> R
+    ) throws(CommandError) -> R? {
+        // Both forms leave `value` first: they only change in place while there is no other reference to them.
+        if var held = box(in: value) {
+            value = .taken
+            defer { value = wrap(held) }
+            return try body(&held.content)
+        }
+        guard var container = unwrap(value) else { return nil }
+        value = .taken
+        defer { value = container.wrapped }
+        return try body(&container)
+    }
 }
 
 extension Value {
-    /// The encoding that `OBJECT ENCODING` reports: what Redis would use with these limits.
-    package func encodingName(_ configuration: KeyspaceConfiguration) -> String {
-        switch self {
+    /// The encoding that `OBJECT ENCODING` reports.
+    func encodingName(_ configuration: KeyspaceConfiguration, level: UInt16) -> String {
+        if let list = ListValue.unwrap(self) { return list.encoding(configuration) }
+        if let hash = HashValue.unwrap(self) { return hash.encoding }
+        if let set = SetValue.unwrap(self) { return set.encodingName }
+        if let set = SortedSetValue.unwrap(self) { return set.encodingName(configuration, level: level) }
+        return switch self {
         case .integer: "int"
         // Redis stores up to 44 bytes in one allocation with the object's header.
         case .string(let bytes): bytes.count <= 44 ? "embstr" : "raw"
-        case .list(let held): held.content.encoding(configuration)
-        case .hash(let held): held.content.encoding
-        case .set(let held): held.content.encodingName
-        case .sortedSet(let held): held.content.encodingName(configuration)
-        case .stream: "stream"
-        case .taken: ""
+        default: typeName
         }
     }
 
     private enum Tag: UInt8 {
         case integer = 1
         case string, list, hash, set, sortedSet, stream
+        /// From feature level 3 on.
+        case packedSortedSet
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -132,6 +172,11 @@ extension Value {
         case .set(let held): encode(.set, held.content, into: &writer)
         case .sortedSet(let held): encode(.sortedSet, held.content, into: &writer)
         case .stream(let held): encode(.stream, held.content, into: &writer)
+        case .packed(let packed):
+            if let list = ListValue(packed) { encode(.list, list, into: &writer) }
+            if let hash = HashValue(packed) { encode(.hash, hash, into: &writer) }
+            if let set = SetValue(packed) { encode(.set, set, into: &writer) }
+            if let set = SortedSetValue(packed) { encode(.packedSortedSet, set, into: &writer) }
         case .taken: preconditionFailure("a snapshot in the middle of a command")
         }
     }
@@ -150,6 +195,7 @@ extension Value {
         case .hash: self = try HashValue(from: &reader).wrapped
         case .set: self = try SetValue(from: &reader).wrapped
         case .sortedSet: self = try SortedSetValue(from: &reader).wrapped
+        case .packedSortedSet: self = try SortedSetValue(packedFrom: &reader).wrapped
         case .stream: self = try StreamValue(from: &reader).wrapped
         case nil: throw .unknown(field: "value", value: UInt64(byte))
         }

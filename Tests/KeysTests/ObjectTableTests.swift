@@ -7,6 +7,7 @@ import Testing
     private struct Model: Equatable {
         var value: String
         var version: UInt64
+        var expiresAt: Int64 = 0
     }
 
     /// Short and long keys, some of which begin alike.
@@ -20,7 +21,7 @@ import Testing
         case 0: return .integer(Int64(random.below(1000)))
         case 1:
             var list = ListValue(seed: 1)
-            list.push([UInt8(random.below(256))], .head)
+            for _ in 0...random.below(4) { list.push([UInt8](repeating: 9, count: Int(random.below(150))), .head) }
             return list.wrapped
         case 2: return .string([UInt8](repeating: 7, count: Int(100 + random.below(60))))
         default: return .string((0..<random.below(40)).map { _ in UInt8(random.below(256)) })
@@ -37,9 +38,9 @@ import Testing
                 continue
             }
             let value = table.value(at: slot)
-            #expect(Model(value: text(value), version: table[slot].version) == row)
+            #expect(Model(value: text(value), version: table[slot].version, expiresAt: table[slot].expiresAt) == row)
             #expect(table.valueBytes(at: slot, .current) == MemoryCosts.current.value(value))
-            #expect(table.withShortString(at: slot) { Array($0) } ?? value.stringBytes == value.stringBytes)
+            #expect(table.withString(at: slot) { Array($0) } ?? value.stringBytes == value.stringBytes)
         }
     }
 
@@ -51,7 +52,8 @@ import Testing
         var copies: [(ObjectTable, [[UInt8]: Model])] = []
         for step in 0..<6000 {
             let key = key(random.below(step / 1000 % 2 == 0 ? 400 : 60))
-            let version = UInt64(step)
+            let version = UInt64(step) << 28
+            let deadline = random.chance(1, in: 2) ? 0 : Int64(step + 1)
             switch (table.find(key), random.below(4)) {
             case (let slot?, 0):
                 table.remove(at: slot)
@@ -66,11 +68,12 @@ import Testing
                 let value = value(&random)
                 table.setValue(value, at: slot)
                 table[slot].version = version
-                model[key] = Model(value: text(value), version: version)
+                table[slot].expiresAt = deadline
+                model[key] = Model(value: text(value), version: version, expiresAt: deadline)
             case (nil, _):
                 let value = value(&random)
-                table.insert(key, value, Keyspace.Object(version: version, usedAt: 0))
-                model[key] = Model(value: text(value), version: version)
+                table.insert(key, value, Keyspace.Object(expiresAt: deadline, version: version, usedAt: 0))
+                model[key] = Model(value: text(value), version: version, expiresAt: deadline)
             }
             if step % 500 == 0 {
                 check(table, model)
@@ -80,6 +83,6 @@ import Testing
         for (table, model) in copies { check(table, model) }
     }
 
-    @Test("a key with a short value takes 48 bytes and its own")
-    func rowSize() { #expect(ObjectChunk.rowBytes == 48) }
+    @Test("a key with a short value takes 28 bytes and its own")
+    func rowSize() { #expect(ObjectChunk.rowBytes == 28) }
 }

@@ -100,7 +100,7 @@ struct SetTests {
     @Test("a set that was read back from a snapshot is the same set", arguments: [20, 600])
     func snapshot(count: Int) throws {
         var set = SetValue(seed: 3)
-        for number in 0..<count { _ = set.insert(Decimal.bytes(of: Int64(number * 7)), integersMax: 512) }
+        for number in 0..<count { _ = set.insert(Decimal.bytes(of: Int64(number * 7)), PackingLimits(integers: 512)) }
         _ = set.remove(Array("7".utf8))
         var writer = ByteWriter()
         set.encode(into: &writer)
@@ -111,8 +111,8 @@ struct SetTests {
         #expect(copy.count == count - 1)
         #expect(copy.byteEstimate == set.byteEstimate)
         for set in [copy, set] { #expect(set.contains(Array("14".utf8)) && !set.contains(Array("7".utf8))) }
-        _ = set.insert(Array("a".utf8), integersMax: 512)
-        _ = copy.insert(Array("a".utf8), integersMax: 512)
+        _ = set.insert(Array("a".utf8), PackingLimits(integers: 512))
+        _ = copy.insert(Array("a".utf8), PackingLimits(integers: 512))
         var (first, second) = (ByteWriter(), ByteWriter())
         set.encode(into: &first)
         copy.encode(into: &second)
@@ -132,7 +132,7 @@ struct SetTests {
         members.shuffle(using: &random)
         let integersMax = Int64(random.below(60))
         var grown = SetValue(seed: seed)
-        for member in members { _ = grown.insert(member, integersMax: integersMax) }
+        for member in members { _ = grown.insert(member, PackingLimits(integers: integersMax)) }
         let made = SetValue(members, seed: seed, integersMax: integersMax)
         var (first, second) = (ByteWriter(), ByteWriter())
         grown.encode(into: &first)

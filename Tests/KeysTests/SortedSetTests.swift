@@ -9,7 +9,7 @@ struct SortedSetTests {
     @Test("rows agree with a sorted array through random changes")
     func model() throws {
         var random = Xoshiro256(seed: 5)
-        var set = SortedSetValue(seed: 1)
+        var set = SortedTable(seed: 1)
         var model: [[UInt8]: Double] = [:]
         func sorted() -> [SortedRows.Row] {
             model.map { SortedRows.Row(score: $0.value, member: $0.key) }.sorted(by: SortedRows.Row.precedes)
@@ -153,7 +153,7 @@ struct SortedSetTests {
 
     @Test("a sorted set that was read back from a snapshot is the same, and cut bytes are refused")
     func snapshot() throws {
-        var set = SortedSetValue(seed: 9)
+        var set = SortedTable(seed: 9)
         for number in 0..<300 { set.set(Decimal.bytes(of: Int64(number * 31 % 300)), Double(number % 7)) }
         for number in 0..<50 { _ = set.remove(Decimal.bytes(of: Int64(number))) }
         var writer = ByteWriter()
@@ -170,11 +170,11 @@ struct SortedSetTests {
         #expect(again.bytes == writer.bytes)
     }
 
-    static func read(_ bytes: [UInt8]) throws(DecodeError) -> SortedSetValue {
-        let result = bytes.withUnsafeBytes { raw -> Result<SortedSetValue, DecodeError> in
+    static func read(_ bytes: [UInt8]) throws(DecodeError) -> SortedTable {
+        let result = bytes.withUnsafeBytes { raw -> Result<SortedTable, DecodeError> in
             var reader = ByteReader(raw)
             do throws(DecodeError) {
-                return .success(try SortedSetValue(from: &reader))
+                return .success(try SortedTable(from: &reader))
             } catch {
                 return .failure(error)
             }

@@ -1,0 +1,102 @@
+import Primitives
+
+/// A key, a member or an element where it is stored. It is only valid within the closure that gets it.
+typealias BorrowedBytes = UnsafeBufferPointer<UInt8>
+
+extension BorrowedBytes {
+    static var nothing: BorrowedBytes { BorrowedBytes(start: nil, count: 0) }
+
+    @inline(__always)
+    func part(_ range: Range<Int>) -> BorrowedBytes { BorrowedBytes(rebasing: self[range]) }
+
+    /// Reads a number at any offset.
+    @inline(__always)
+    func load<T: BitwiseCopyable>(_: T.Type, at offset: Int) -> T {
+        UnsafeRawBufferPointer(self).loadUnaligned(fromByteOffset: offset, as: T.self)
+    }
+
+    /// Compares eight bytes at a time.
+    @inline(__always)
+    func equals(_ other: BorrowedBytes) -> Bool {
+        guard count == other.count else { return false }
+        // Names that begin alike, such as `user:17` and `user:18`, usually differ at the end.
+        var end = count
+        while end >= 8 {
+            end -= 8
+            guard load(UInt64.self, at: end) == other.load(UInt64.self, at: end) else { return false }
+        }
+        while end > 0 {
+            end -= 1
+            guard self[end] == other[end] else { return false }
+        }
+        return true
+    }
+
+    /// Compares bytes as unsigned numbers. A prefix precedes the longer text.
+    func precedes(_ other: BorrowedBytes) -> Bool {
+        let common = Swift.min(count, other.count)
+        var position = 0
+        while position + 8 <= common {
+            let mine = UInt64(bigEndian: load(UInt64.self, at: position))
+            let theirs = UInt64(bigEndian: other.load(UInt64.self, at: position))
+            if mine != theirs { return mine < theirs }
+            position += 8
+        }
+        while position < common {
+            if self[position] != other[position] { return self[position] < other[position] }
+            position += 1
+        }
+        return count < other.count
+    }
+}
+
+extension UnsafeMutableRawBufferPointer {
+    @inline(__always)
+    func put(_ content: BorrowedBytes, at offset: Int) {
+        UnsafeMutableRawBufferPointer(rebasing: self[offset..<offset + content.count])
+            .copyMemory(from: UnsafeRawBufferPointer(content))
+    }
+}
+
+extension ByteWriter {
+    /// Writes a varint length, then the bytes.
+    mutating func writeBytes(_ content: BorrowedBytes) {
+        writeVarint(UInt64(content.count))
+        writeRaw(UnsafeRawBufferPointer(content))
+    }
+}
+
+extension ByteReader {
+    /// Reads what `writeBytes` wrote, without a copy.
+    mutating func borrowBytes(_ name: StaticStringName) throws(DecodeError) -> BorrowedBytes {
+        try readRaw(count: try readCount(limit: remaining, name)).assumingMemoryBound(to: UInt8.self)
+    }
+}
+
+extension [UInt8] {
+    /// Makes a part of the array longer or shorter, and moves what is behind it. The caller then fills the part.
+    ///
+    /// The capacity stays close to the count. An array that grows by itself doubles, and a quarter of all memory would
+    /// be empty.
+    mutating func resize(_ part: Range<Int>, to length: Int) {
+        let shift = length - part.count
+        guard shift != 0 else { return }
+        let (old, new) = (count, count + shift)
+        if new > capacity { reserveCapacity(new + Swift.max(16, new / 8)) }
+        if shift > 0 { append(contentsOf: repeatElement(0, count: shift)) }
+        if part.upperBound < old {
+            withUnsafeMutableBytes { bytes in
+                let rest = bytes.baseAddress! + part.upperBound
+                (rest + shift).copyMemory(from: rest, byteCount: old - part.upperBound)
+            }
+        }
+        guard shift < 0 else { return }
+        removeLast(-shift)
+        if capacity > 512, new < capacity / 2 { trim() }
+    }
+
+    /// Gives back the capacity that is not used.
+    mutating func trim() {
+        if capacity > count + 32 { self = withUnsafeBufferPointer { [UInt8]($0) } }
+    }
+}

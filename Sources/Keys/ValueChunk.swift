@@ -1,0 +1,333 @@
+import Primitives
+
+/// What a table knows about an entry besides its key and its value.
+package protocol EntryFacts: Sendable {
+    /// Everything except the deadline. Most entries have none, so it takes no room in their rows.
+    associatedtype Fixed: BitwiseCopyable & Sendable
+
+    init(_ fixed: Fixed, expiresAt: Int64)
+    var fixed: Fixed { get }
+    /// 0: never.
+    var expiresAt: Int64 { get }
+}
+
+/// The facts of a field of a hash, or of a member of a set.
+package struct NoFacts: EntryFacts {
+    init() {}
+    package init(_ fixed: Void, expiresAt: Int64) {}
+    package var fixed: Void { () }
+    package var expiresAt: Int64 { 0 }
+}
+
+/// The keys of a database with their values, the fields of a large hash with theirs, or the members of a large set.
+///
+/// An array takes 40 bytes more than what it holds, which is as much as a usual key or value has. Therefore everything
+/// short is together in one array, `bytes`, in the order of the entries: the key, the deadline if there is one, and the
+/// value. A change of a length moves everything behind it, which is at most 25 KiB. For a long key or a large value,
+/// `bytes` only has one byte, its place in `boxes`.
+package struct ValueChunk<Facts: EntryFacts>: TableChunk {
+    /// The `keyCount` of a key in `boxes`.
+    private static var long: UInt8 { 255 }
+
+    /// What the bytes of a value mean.
+    fileprivate enum Form: UInt8 {
+        case none
+        case string
+        case integer
+        case packed
+        case boxed
+    }
+
+    fileprivate struct Row {
+        var hash: UInt32
+        var next: Int32
+        /// Where the key begins in `bytes`.
+        var begin: UInt16
+        var keyCount: UInt8
+        /// The form, `hasDeadline` and `isTaken`.
+        var flags: UInt8 = 0
+        var fixed: Facts.Fixed
+
+        var form: Form {
+            get { Form(rawValue: flags & 7) ?? .none }
+            set { flags = flags & ~7 | newValue.rawValue }
+        }
+        var hasDeadline: Bool {
+            get { flags & 8 != 0 }
+            set { flags = newValue ? flags | 8 : flags & ~8 }
+        }
+        var isTaken: Bool {
+            get { flags & 16 != 0 }
+            set { flags = newValue ? flags | 16 : flags & ~16 }
+        }
+
+        var hasLongKey: Bool { keyCount == ValueChunk.long }
+        var keyEnd: Int { Int(begin) + (hasLongKey ? 1 : Int(keyCount)) }
+        var valueBegin: Int { keyEnd + (hasDeadline ? 8 : 0) }
+    }
+
+    static var rowBytes: Int { MemoryLayout<Row>.stride }
+
+    package struct Entry {
+        fileprivate var row: Row
+        fileprivate var bytes: [UInt8]
+        fileprivate var longKey: Value?
+        fileprivate var boxed: Value?
+    }
+
+    private var rows: [Row] = []
+    private var bytes: [UInt8] = []
+    /// Nil marks a free place. The last one is never free.
+    private var boxes: [Value?] = []
+
+    package init(capacity: Int) { rows.reserveCapacity(capacity) }
+
+    package var count: Int { rows.count }
+
+    package subscript(index: Int) -> Facts {
+        @inline(__always) get { Facts(rows[index].fixed, expiresAt: deadline(index)) }
+        @inline(__always) set {
+            rows[index].fixed = newValue.fixed
+            if newValue.expiresAt != deadline(index) { setDeadline(index, newValue.expiresAt) }
+        }
+    }
+
+    @inline(__always)
+    private func deadline(_ index: Int) -> Int64 {
+        guard rows[index].hasDeadline else { return 0 }
+        let offset = rows[index].keyEnd
+        return bytes.withUnsafeBufferPointer { $0.load(Int64.self, at: offset) }
+    }
+
+    private mutating func setDeadline(_ index: Int, _ deadline: Int64) {
+        let old = rows[index].keyEnd..<rows[index].valueBegin
+        if deadline == 0 { replace(old, of: index, with: .nothing) } else { replace(old, of: index, number: deadline) }
+        rows[index].hasDeadline = deadline != 0
+    }
+
+    // MARK: Keys
+
+    package func key(at index: Int) -> [UInt8] {
+        rows[index].hasLongKey ? boxedString(at: Int(rows[index].begin)) : withKey(at: index) { [UInt8]($0) }
+    }
+
+    @inline(__always)
+    func withKey<R>(at index: Int, _ body: (BorrowedBytes) -> R) -> R {
+        let row = rows[index]
+        if row.hasLongKey { return boxedString(at: Int(row.begin)).withUnsafeBufferPointer(body) }
+        return bytes.withUnsafeBufferPointer { body($0.part(Int(row.begin)..<row.keyEnd)) }
+    }
+
+    package func hash(at index: Int) -> UInt32 { rows[index].hash }
+    package func next(after index: Int) -> Int32 { rows[index].next }
+
+    @inline(__always)
+    package func next(after index: Int, unless key: [UInt8], _ hash: UInt32) -> Int32? {
+        rows[index].hash == hash && isKey(key, index) ? nil : rows[index].next
+    }
+
+    private func isKey(_ key: [UInt8], _ index: Int) -> Bool {
+        withKey(at: index) { mine in key.withUnsafeBufferPointer { $0.equals(mine) } }
+    }
+
+    package mutating func link(_ index: Int, to next: Int32) { rows[index].next = next }
+
+    // MARK: Values
+
+    private func end(of index: Int) -> Int { index + 1 < rows.count ? Int(rows[index + 1].begin) : bytes.count }
+    private func valueRange(_ index: Int) -> Range<Int> { rows[index].valueBegin..<end(of: index) }
+
+    func value(at index: Int) -> Value {
+        let range = valueRange(index)
+        return switch rows[index].form {
+        case .none: .taken
+        case .string: .string(bytes.withUnsafeBufferPointer { [UInt8]($0.part(range)) })
+        case .integer: .integer(bytes.withUnsafeBufferPointer { $0.load(Int64.self, at: range.lowerBound) })
+        case .packed: .packed(PackedBytes(window: range, onto: bytes))
+        case .boxed: box(at: range.lowerBound)
+        }
+    }
+
+    /// Calls `body` with a value that is a `.string`. Returns nil for other values.
+    @inline(__always)
+    func withString<R>(at index: Int, _ body: (BorrowedBytes) -> R) -> R? {
+        let range = valueRange(index)
+        if rows[index].form == .string { return bytes.withUnsafeBufferPointer { body($0.part(range)) } }
+        guard case .string(let string)? = boxedValue(index) else { return nil }
+        return string.withUnsafeBufferPointer(body)
+    }
+
+    mutating func setValue(_ value: Value, at index: Int) {
+        let old = valueRange(index)
+        rows[index].isTaken = false
+        if rows[index].form == .boxed {
+            guard value.isShort else { return boxes[Int(bytes[old.lowerBound])] = value }
+            _ = removeBox(at: old.lowerBound)
+        }
+        switch value {
+        case .taken:
+            replace(old, of: index, with: .nothing)
+            rows[index].form = .none
+        case .integer(let number):
+            replace(old, of: index, number: number)
+            rows[index].form = .integer
+        case .string(let string) where value.isShort:
+            string.withUnsafeBufferPointer { replace(old, of: index, with: $0) }
+            rows[index].form = .string
+        case .packed(let packed) where value.isShort:
+            if !packed.isWindow(old, onto: bytes) { packed.read { replace(old, of: index, with: $0) } }
+            rows[index].form = .packed
+        default:
+            replace(old, of: index, number: addBox(value))
+            rows[index].form = .boxed
+        }
+    }
+
+    /// Moves the value out, so that it can be changed in place. Until `setValue`, `isTaken` is true.
+    mutating func takeValue(at index: Int) -> Value {
+        rows[index].isTaken = true
+        // Short values stay where they are. Most changes keep their length, and then nothing has to move.
+        guard rows[index].form == .boxed else { return value(at: index) }
+        var taken: Value? = .taken
+        swap(&taken, &boxes[Int(bytes[rows[index].valueBegin])])
+        return taken ?? .taken
+    }
+
+    func isTaken(at index: Int) -> Bool { rows[index].isTaken }
+
+    /// The estimated memory of the value in bytes.
+    func valueBytes(at index: Int, _ costs: MemoryCosts) -> Int {
+        rows[index].form == .string ? costs.text(valueRange(index).count) : costs.value(value(at: index))
+    }
+
+    /// The same for the key and its deadline.
+    func keyBytes(at index: Int, _ costs: MemoryCosts) -> Int {
+        costs.row + costs.text(withKey(at: index) { $0.count }) + (rows[index].hasDeadline ? costs.deadline : 0)
+    }
+
+    // Only boxed hashes have fields with deadlines.
+    func nextDeadline(at index: Int) -> Int64 { boxedValue(index)?.nextDeadline ?? 0 }
+    func isSpent(at index: Int, _ now: Int64) -> Bool { boxedValue(index)?.isSpent(at: now) ?? false }
+
+    /// Reads the ends of a key and its value. Returns a number that depends on them.
+    func touch(_ index: Int) -> Int {
+        let (begin, end) = (Int(rows[index].begin), end(of: index))
+        return begin < end ? Int(bytes[begin]) + Int(bytes[end - 1]) : 0
+    }
+
+    // MARK: Boxes
+
+    /// Returns the box whose place is at this offset of `bytes`.
+    private func box(at offset: Int) -> Value {
+        guard let value = boxes[Int(bytes[offset])] else { preconditionFailure("a lost box") }
+        return value
+    }
+
+    private func boxedString(at offset: Int) -> [UInt8] {
+        guard case .string(let string) = box(at: offset) else { preconditionFailure("a lost key") }
+        return string
+    }
+
+    @inline(__always)
+    private func boxedValue(_ index: Int) -> Value? {
+        rows[index].form == .boxed ? box(at: rows[index].valueBegin) : nil
+    }
+
+    private mutating func addBox(_ value: Value) -> UInt8 {
+        if let place = boxes.firstIndex(where: { $0 == nil }) {
+            boxes[place] = value
+            return UInt8(place)
+        }
+        boxes.append(value)
+        return UInt8(boxes.count - 1)
+    }
+
+    private mutating func removeBox(at offset: Int) -> Value? {
+        let value = boxes[Int(bytes[offset])].take()
+        while !boxes.isEmpty, boxes[boxes.count - 1] == nil { boxes.removeLast() }
+        if boxes.isEmpty { boxes = [] }
+        return value
+    }
+
+    private mutating func removeBoxes(_ index: Int) -> (key: Value?, value: Value?) {
+        let row = rows[index]
+        return (
+            row.hasLongKey ? removeBox(at: Int(row.begin)) : nil,
+            row.form == .boxed ? removeBox(at: row.valueBegin) : nil
+        )
+    }
+
+    // MARK: Entries
+
+    package mutating func append(_ key: [UInt8], _ hash: UInt32, next: Int32, _ content: Facts) {
+        let (index, end) = (rows.count, bytes.count)
+        let isLong = key.count > MemoryCosts.shortMax
+        // An array that grows by itself would end with room for more entries than a chunk has.
+        if index == rows.capacity { rows.reserveCapacity(index < 4 ? 4 : index < 16 ? 16 : index < 32 ? 32 : 64) }
+        rows.append(
+            Row(
+                hash: hash,
+                next: next,
+                begin: UInt16(end),
+                keyCount: isLong ? ValueChunk.long : UInt8(key.count),
+                fixed: content.fixed
+            )
+        )
+        if isLong {
+            replace(end..<end, of: index, number: addBox(.string(key)))
+        } else {
+            key.withUnsafeBufferPointer { replace(end..<end, of: index, with: $0) }
+        }
+        if content.expiresAt != 0 { setDeadline(index, content.expiresAt) }
+    }
+
+    package mutating func removeLast() -> Entry {
+        let (key, value) = removeBoxes(rows.count - 1)
+        let row = rows.removeLast()
+        let range = Int(row.begin)..<bytes.count
+        let content = bytes.withUnsafeBufferPointer { [UInt8]($0.part(range)) }
+        bytes.removeLast(range.count)
+        return Entry(row: row, bytes: content, longKey: key, boxed: value)
+    }
+
+    package mutating func replace(_ index: Int, with entry: Entry) {
+        _ = removeBoxes(index)
+        let begin = rows[index].begin
+        entry.bytes.withUnsafeBufferPointer { replace(Int(begin)..<end(of: index), of: index, with: $0) }
+        rows[index] = entry.row
+        rows[index].begin = begin
+        if let key = entry.longKey { bytes[Int(begin)] = addBox(key) }
+        if let value = entry.boxed { bytes[rows[index].valueBegin] = addBox(value) }
+    }
+
+    package mutating func trim() { bytes.trim() }
+
+    private mutating func replace(_ old: Range<Int>, of index: Int, number: some BitwiseCopyable) {
+        withUnsafeBytes(of: number) { replace(old, of: index, with: $0.assumingMemoryBound(to: UInt8.self)) }
+    }
+
+    /// Replaces a part of what `bytes` holds of an entry.
+    private mutating func replace(_ old: Range<Int>, of index: Int, with new: BorrowedBytes) {
+        let shift = new.count - old.count
+        if shift != 0 {
+            bytes.resize(old, to: new.count)
+            precondition(bytes.count <= UInt16.max)
+            rows.withUnsafeMutableBufferPointer { rows in
+                for later in index + 1..<rows.count { rows[later].begin &+= UInt16(truncatingIfNeeded: shift) }
+            }
+        }
+        if !new.isEmpty { bytes.withUnsafeMutableBytes { $0.put(new, at: old.lowerBound) } }
+    }
+}
+
+extension Value {
+    /// True if a chunk stores the value next to its key.
+    fileprivate var isShort: Bool {
+        switch self {
+        case .taken, .integer: true
+        case .string(let string): string.count <= MemoryCosts.shortMax
+        case .packed(let packed): packed.size <= PackedBytes.inlineMax
+        case .list, .hash, .set, .sortedSet, .stream: false
+        }
+    }
+}

@@ -1,0 +1,105 @@
+/// The table of a database.
+typealias ObjectTable = HashTable<ObjectChunk>
+typealias ObjectChunk = ValueChunk<Keyspace.Object>
+
+extension Keyspace.Object: EntryFacts {
+    /// The version is in halves, because a number of eight bytes would pad each row from 28 to 32 bytes.
+    package struct Fixed: BitwiseCopyable, Sendable {
+        fileprivate let version: (low: UInt32, high: UInt32)
+        fileprivate let usedAt: UInt32
+        fileprivate let loggedUse: UInt32
+    }
+
+    package init(_ fixed: Fixed, expiresAt: Int64) {
+        let version = UInt64(fixed.version.high) << 32 | UInt64(fixed.version.low)
+        self.init(expiresAt: expiresAt, version: version, usedAt: fixed.usedAt)
+        loggedUse = fixed.loggedUse
+    }
+
+    package var fixed: Fixed {
+        Fixed(
+            version: (UInt32(truncatingIfNeeded: version), UInt32(version >> 32)),
+            usedAt: usedAt,
+            loggedUse: loggedUse
+        )
+    }
+}
+
+extension HashTable where Chunk == ObjectChunk {
+    @inline(__always)
+    func value(at slot: Int32) -> Value { read(slot) { chunk, index in chunk.value(at: index) } }
+
+    /// The same without a copy of the table (see `find(_:in:)`).
+    static func value(at slot: Int32, in table: borrowing HashTable) -> Value { table.value(at: slot) }
+
+    @inline(__always)
+    func withString<R>(at slot: Int32, _ body: (BorrowedBytes) -> R) -> R? {
+        read(slot) { chunk, index in chunk.withString(at: index, body) }
+    }
+
+    mutating func setValue(_ value: Value, at slot: Int32) {
+        change(slot) { chunk, index in chunk.setValue(value, at: index) }
+    }
+
+    mutating func takeValue(at slot: Int32) -> Value { change(slot) { chunk, index in chunk.takeValue(at: index) } }
+
+    func isTaken(at slot: Int32) -> Bool { read(slot) { chunk, index in chunk.isTaken(at: index) } }
+    func valueBytes(at slot: Int32, _ costs: MemoryCosts) -> Int {
+        read(slot) { chunk, index in chunk.valueBytes(at: index, costs) }
+    }
+
+    /// The estimated memory of an entry.
+    func byteCount(at slot: Int32, _ costs: MemoryCosts) -> Int {
+        read(slot) { chunk, index in chunk.keyBytes(at: index, costs) + chunk.valueBytes(at: index, costs) }
+    }
+
+    /// The same for all entries.
+    func byteCount(_ costs: MemoryCosts) -> Int { (0..<Int32(count)).reduce(0) { $0 + byteCount(at: $1, costs) } }
+
+    func nextDeadline(at slot: Int32) -> Int64 { read(slot) { chunk, index in chunk.nextDeadline(at: index) } }
+
+    func isSpent(at slot: Int32, _ now: Int64) -> Bool {
+        read(slot) { chunk, index in chunk.isSpent(at: index, now) }
+    }
+
+    @discardableResult
+    mutating func insert(_ key: [UInt8], _ value: Value, _ object: Keyspace.Object) -> Int32 {
+        let slot = insert(key, object)
+        setValue(value, at: slot)
+        return slot
+    }
+}
+
+/// The table of a large hash, whose values are strings, or of a large set, whose members have no values.
+typealias MemberTable = HashTable<ValueChunk<NoFacts>>
+
+extension HashTable where Chunk == ValueChunk<NoFacts> {
+    @inline(__always)
+    func withMember<R>(at slot: Int32, _ body: (BorrowedBytes) -> R) -> R {
+        read(slot) { chunk, index in chunk.withKey(at: index, body) }
+    }
+
+    @inline(__always)
+    func withValue<R>(at slot: Int32, _ body: (BorrowedBytes) -> R) -> R {
+        guard let result = read(slot, { chunk, index in chunk.withString(at: index, body) }) else {
+            preconditionFailure("a field without a value")
+        }
+        return result
+    }
+
+    /// Returns nil if there is no such field. Makes no copy of the table (see `find(_:in:)`).
+    static func withValue<R>(of field: [UInt8], in table: borrowing HashTable, _ body: (BorrowedBytes) -> R) -> R? {
+        guard let slot = table.find(field) else { return nil }
+        return table.withValue(at: slot, body)
+    }
+
+    mutating func setValue(_ value: [UInt8], at slot: Int32) {
+        change(slot) { chunk, index in chunk.setValue(.string(value), at: index) }
+    }
+
+    /// The estimated memory of a table with this many entries, whose members and values have `payload` bytes.
+    static func footprint(count: Int, payload: Int) -> Int {
+        let areLong = payload > count * MemoryCosts.shortMax
+        return MemoryCosts.table + payload + count * (19 + (areLong ? MemoryCosts.allocation : 0))
+    }
+}
