@@ -100,6 +100,7 @@ let package = Package(
         // Basics.
         pure("Primitives", ["CPosixShims"]),
         shell("Locks", []),
+        pure("FanOut"),
 
         // Codecs.
         pure("WebSocket", ["Primitives", "CZLib"], []),
@@ -131,11 +132,11 @@ let package = Package(
             ]
         ),
 
-        pure("Sessions", ["Access", "Primitives", "WebSocket", "ClientProtocol", "Hubs", "Rooms"], []),
+        pure("Sessions", ["Access", "FanOut", "Primitives", "WebSocket", "ClientProtocol", "Hubs", "Rooms"], []),
         // Pure but for the lock around what a node's shards share.
         shell(
             "RESPServer",
-            ["Locks", "Primitives", "ClientProtocol", "RESP", "Keys", "Hubs", "Rooms", collections],
+            ["FanOut", "Locks", "Primitives", "ClientProtocol", "RESP", "Keys", "Hubs", "Rooms", collections],
             optimized
         ),
         pure(
@@ -292,6 +293,7 @@ let package = Package(
             swiftSettings: common
         ),
         tests("PrimitivesTests", ["Primitives"]),
+        tests("FanOutTests", ["FanOut", "Primitives"]),
         tests("BackupFormatTests", ["BackupFormat", "Primitives"]),
         tests("RESPTests", ["RESP", "Primitives"]),
         tests("TOMLTests", ["Effort", "TOML", "Primitives"]),

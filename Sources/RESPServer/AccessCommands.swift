@@ -3,9 +3,9 @@ import Primitives
 import RESP
 
 /// The subcommands of ACL.
-extension RESPConnection {
+extension CommandContext {
     func acl(_ arguments: [[UInt8]]) {
-        switch lastSubcommand {
+        switch subcommand {
         case "whoami": reply.bulk(user.name)
         case "users":
             let users = shard.users.all
@@ -26,7 +26,7 @@ extension RESPConnection {
         case "cat": showCategories(arguments)
         // Every change is durable on all nodes before it is answered.
         case "load", "save": reply.ok()
-        default: help("ACL", RESPConnection.aclHelp)
+        default: help("ACL", CommandContext.aclHelp)
         }
     }
 
@@ -76,7 +76,7 @@ extension RESPConnection {
     private func setUser(_ arguments: [[UInt8]]) {
         let name = arguments[2]
         // The rules may contain passwords, which SLOWLOG must not show.
-        commandInHand.arguments = Array(arguments.prefix(3)) + [Array("(redacted)".utf8)]
+        redact(after: 3)
         guard !AccessSelector.hasSpaces(name), !name.isEmpty, name.count <= RESPSettings.userNameMax else {
             return fail(
                 name.isEmpty || name.count > RESPSettings.userNameMax
@@ -106,46 +106,6 @@ extension RESPConnection {
                 .map { RESPUserChange(name: $0, rules: nil) }
         } done: { count in
             self.reply.integer(count)
-        }
-    }
-
-    private typealias UserChange = (UserTable) throws(RedisUser.RuleRefusal) -> [RESPUserChange]
-
-    /// Changes users in the whole cluster. `change` says how, and is asked again if somebody else has changed users
-    /// meanwhile. `done` gets the number of changed users.
-    private func changeUsers(_ change: @escaping UserChange, done: @escaping (Int) -> Void) {
-        let changes: [RESPUserChange]
-        do throws(RedisUser.RuleRefusal) {
-            changes = try change(shard.users)
-        } catch {
-            return fail("ERR \(error.text)")
-        }
-        if changes.isEmpty { return done(0) }
-        waiting = .users
-        shard.node.changeUsers(from: shard, changes, revision: shard.users.revision) { outcome in
-            if case .done = outcome { self.audit(changes) }
-            guard self.phase == .open else { return }
-            self.waiting = .nothing
-            switch outcome {
-            case .done: done(changes.count)
-            case .outdated: self.changeUsers(change, done: done)
-            case .failed(let reason): self.fail("ERR \(reason)")
-            }
-            if case .users = self.waiting { return }
-            self.completeCommand()
-            // The client may have removed or changed its own user.
-            if self.shard.users[self.user.name] == nil { self.finish() } else { self.follow(self.shard.users) }
-        }
-    }
-
-    private func audit(_ changes: [RESPUserChange]) {
-        func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8.self) }
-        for change in changes {
-            // The digests of passwords could be tried out.
-            let rules = change.rules.map { $0.split(separator: 32).filter { $0.first != UInt8(ascii: "#") } }
-            let words = rules.map { ["SETUSER", text(change.name)] + $0.map { text(Array($0)) } }
-            let command = (["ACL"] + (words ?? ["DELUSER", text(change.name)])).joined(separator: " ")
-            shard.node.actions.audit?(command, text(user.name), address)
         }
     }
 
@@ -238,7 +198,7 @@ extension RESPConnection {
         }
         let names = table.catalog.names(in: category).filter { name in
             let command = Array(name.utf8.prefix { $0 != UInt8(ascii: "|") })
-            return command.withUnsafeBytes { table.find($0) }.map(isVisible) == true
+            return command.withUnsafeBytes { table.find($0) }.map(face.shows) == true
         }
         reply.array(names.count)
         for name in names { reply.bulk(name) }

@@ -5,15 +5,15 @@ import RESP
 
 /// The subcommands of CLIENT.
 extension RESPConnection {
-    func client(_ arguments: [[UInt8]]) {
-        switch lastSubcommand {
+    func clientCommand(_ arguments: [[UInt8]]) {
+        switch client.lastSubcommand {
         case "id": reply.integer(id)
         case "info": reply.verbatim(description + "\n")
         case "list": clientList(arguments)
         case "kill": clientKill(arguments)
-        case "setname": setName(arguments[2])
-        case "getname": if name.isEmpty { reply.null() } else { reply.bulk(name) }
-        case "setinfo": setInfo(arguments)
+        case "setname": acknowledge(client.setName(arguments[2], limit: settings.clientNameBytes))
+        case "getname": if client.name.isEmpty { reply.null() } else { reply.bulk(client.name) }
+        case "setinfo": acknowledge(client.setLibrary(String(decoding: arguments[2], as: UTF8.self), to: arguments[3]))
         case "reply": setReplyMode(arguments[2])
         case "no-evict", "no-touch": setSwitch(arguments)
         case "unblock": unblock(arguments)
@@ -21,13 +21,15 @@ extension RESPConnection {
         case "unpause":
             shard.node.pause(nil, at: shard.now)
             reply.ok()
-        case "caching": setCaching(arguments[2])
+        case "caching": acknowledge(tracking.choose(word(arguments[2])))
         case "tracking": setTracking(arguments)
         case "trackinginfo": trackingInfo()
-        case "getredir": reply.integer(redirectedClient)
-        default: help("CLIENT", RESPConnection.clientHelp)
+        case "getredir": reply.integer(tracking.redirectedClient)
+        default: context.help("CLIENT", RESPConnection.clientHelp)
         }
     }
+
+    private func acknowledge(_ error: String?) { if let error { fail(error) } else { reply.ok() } }
 
     private static let clientHelp = [
         "CACHING (YES|NO)", "    Enable/disable tracking of the keys for next command in OPTIN/OPTOUT modes.",
@@ -62,32 +64,35 @@ extension RESPConnection {
     var description: String {
         var flags = ""
         if isSubscriber { flags += "P" }
-        if isMonitor { flags += "O" }
-        if transaction != nil { flags += "x" }
-        if isBlocked || isSuspended { flags += "b" }
-        if let tracking {
+        if client.has(.monitor) { flags += "O" }
+        if transaction.isOpen { flags += "x" }
+        if pipeline.isBlocked || pipeline.isSuspended { flags += "b" }
+        if let options = tracking.options {
             flags += tracking.isRedirectionBroken ? "tR" : "t"
-            if tracking.prefixes != nil { flags += "B" }
+            if options.prefixes != nil { flags += "B" }
         }
-        if isNoEvict { flags += "e" }
-        if isNoTouch { flags += "T" }
+        if client.has(.noEvict) { flags += "e" }
+        if client.has(.noTouch) { flags += "T" }
         if flags.isEmpty { flags = "N" }
-        var command = lastCommand.map { table.commands[$0].name } ?? "NULL"
-        if !lastSubcommand.isEmpty { command += "|" + lastSubcommand }
-        let age = (shard.now - created).nanoseconds / 1_000_000_000
-        let idle = (shard.now - lastInteraction).nanoseconds / 1_000_000_000
-        let queued = transaction.map { String($0.queue.count) } ?? "-1"
+        var command = client.lastCommand.map { table.commands[$0].name } ?? "NULL"
+        if !client.lastSubcommand.isEmpty { command += "|" + client.lastSubcommand }
+        let age = (shard.now - client.created).nanoseconds / 1_000_000_000
+        let idle = (shard.now - client.lastHeard).nanoseconds / 1_000_000_000
+        func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8.self) }
         // `qbuf` includes the current command, as in Redis: 26 bytes for the shortest `CLIENT LIST`.
-        return "id=\(id) addr=\(address) laddr=\(listener.address):\(listener.port) fd=\(session.slot) "
-            + "name=\(String(decoding: name, as: UTF8.self)) age=\(age) idle=\(idle) flags=\(flags) db=\(database) "
-            + "sub=\(channels.count) psub=\(subscribedPatterns.count) ssub=\(shardChannels.count) multi=\(queued) "
-            + "qbuf=\(inputInHand) qbuf-free=0 argv-mem=\(inputInHand) multi-mem=\(transaction?.bytes ?? 0) "
-            + "rbs=0 rbp=0 obl=0 oll=0 "
-            + "omem=\(out.count) tot-mem=\(out.capacity + inputInHand + 1024) events=r cmd=\(command) "
-            + "user=\(String(decoding: user.name, as: UTF8.self)) redir=\(redirectedClient) resp=\(version) "
-            + "lib-name=\(String(decoding: libraryName, as: UTF8.self)) "
-            + "lib-ver=\(String(decoding: libraryVersion, as: UTF8.self))"
+        return """
+            id=\(id) addr=\(client.address) laddr=\(localAddress) fd=\(session.slot) name=\(text(client.name)) \
+            age=\(age) idle=\(idle) flags=\(flags) db=\(client.database) sub=\(subscriptions.count(of: .channel)) \
+            psub=\(subscriptions.count(of: .pattern)) ssub=\(subscriptions.count(of: .shard)) \
+            multi=\(transaction.isOpen ? transaction.queue.count : -1) qbuf=\(inputInHand) qbuf-free=0 \
+            argv-mem=\(inputInHand) multi-mem=\(transaction.bytes) rbs=0 rbp=0 obl=0 oll=0 \
+            omem=\(output.bytes.count) tot-mem=\(output.bytes.capacity + inputInHand + 1024) events=r cmd=\(command) \
+            user=\(text(client.user.name)) redir=\(tracking.redirectedClient) resp=\(version) \
+            lib-name=\(text(client.libraryName)) lib-ver=\(text(client.libraryVersion))
+            """
     }
+
+    private var localAddress: String { "\(face.listener.address):\(face.listener.port)" }
 
     private var inputInHand: Int {
         let arguments = commandInHand.arguments
@@ -116,15 +121,14 @@ extension RESPConnection {
                 return fail("ERR syntax error")
             }
         }
-        waiting = .shards
         let (wantedType, wantedIDs) = (type, ids)
-        shard.node.gather(from: shard) { shard in
+        askShards { shard in
             shard.orderedClients.compactMap { client -> (UInt64, String)? in
                 if let wantedType, client.kind != wantedType { return nil }
                 if let wantedIDs, !wantedIDs.contains(client.id) { return nil }
                 return (client.id, client.description)
             }
-        } _: { rows in
+        } then: { rows in
             let all = rows.flatMap { $0 }.sorted { $0.0 < $1.0 }
             self.reply.verbatim(all.map { $0.1 + "\n" }.joined())
             self.completeCommand()
@@ -162,10 +166,9 @@ extension RESPConnection {
         } else if let error = readVictims(arguments, &victims) {
             return fail(error)
         }
-        waiting = .shards
         let me = id
         let wanted = victims
-        shard.node.gather(from: shard) { shard in
+        askShards { shard in
             var killed = 0
             for client in shard.orderedClients where client.isMeant(wanted) {
                 if client.id == me {
@@ -177,7 +180,7 @@ extension RESPConnection {
             }
             shard.finishInput()
             return killed
-        } _: { counts in
+        } then: { counts in
             let killed = counts.reduce(0, +)
             if isOld {
                 if killed > 0 { self.reply.ok() } else { self.fail("ERR No such client") }
@@ -196,9 +199,9 @@ extension RESPConnection {
     private func isMeant(_ victims: Victims) -> Bool {
         if let id = victims.id, id != self.id { return false }
         if let type = victims.type, type != kind { return false }
-        if let user = victims.user, user != self.user.name { return false }
-        if let address = victims.address, address != self.address { return false }
-        if let local = victims.localAddress, local != "\(listener.address):\(listener.port)" { return false }
+        if let user = victims.user, user != client.user.name { return false }
+        if let address = victims.address, address != client.address { return false }
+        if let local = victims.localAddress, local != localAddress { return false }
         return true
     }
 
@@ -235,35 +238,15 @@ extension RESPConnection {
         return nil
     }
 
-    // MARK: Names and switches
-
-    private func setName(_ name: [UInt8]) {
-        if let error = nameError(name) { return fail(error) }
-        self.name = name
-        reply.ok()
-    }
-
-    private func setInfo(_ arguments: [[UInt8]]) {
-        let value = arguments[3]
-        let option = String(decoding: arguments[2], as: UTF8.self)
-        guard value.count <= 256, value.allSatisfy({ $0 >= 33 && $0 <= 126 }) else {
-            return fail("ERR \(option.lowercased()) cannot contain spaces, newlines or special characters.")
-        }
-        switch option.lowercased() {
-        case "lib-name": libraryName = value
-        case "lib-ver": libraryVersion = value
-        default: return fail("ERR Unrecognized option '\(option)'")
-        }
-        reply.ok()
-    }
+    // MARK: Switches
 
     private func setReplyMode(_ mode: [UInt8]) {
         switch String(decoding: mode, as: UTF8.self).lowercased() {
         case "on":
-            replyMode = .on
+            output.setReplyMode(.on)
             reply.ok()
-        case "off": replyMode = .off
-        case "skip": if replyMode != .off { replyMode = .skipNext }
+        case "off": output.setReplyMode(.off)
+        case "skip": output.setReplyMode(.skipNext)
         default: fail("ERR syntax error")
         }
     }
@@ -275,7 +258,7 @@ extension RESPConnection {
         case "off": isOn = false
         default: return fail("ERR syntax error")
         }
-        if lastSubcommand == "no-evict" { isNoEvict = isOn } else { isNoTouch = isOn }
+        client.turn(client.lastSubcommand == "no-evict" ? .noEvict : .noTouch, on: isOn)
         reply.ok()
     }
 
@@ -294,13 +277,12 @@ extension RESPConnection {
         guard let number = Decimal.integer(arguments[2]) else {
             return fail("ERR value is not an integer or out of range")
         }
-        waiting = .shards
         let wanted = UInt64(bitPattern: number)
-        shard.node.gather(from: shard) { shard -> Ticket? in
+        askShards { shard -> KeyTicket? in
             // A client whose unit is still on its way to the owner counts as blocked too, because the unblock follows
             // it.
-            shard.clients[wanted]?.ticket
-        } _: { found in
+            shard.clients[wanted]?.pipeline.ticket
+        } then: { found in
             guard let wait = found.compactMap({ $0 }).first else {
                 self.reply.integer(0)
                 return self.completeCommand()
@@ -309,16 +291,13 @@ extension RESPConnection {
         }
     }
 
-    private func endWait(_ ticket: Ticket, _ error: [UInt8]) {
-        sequence += 1
-        waiting = .query(
-            KeyQuery(first: sequence, count: 1, isLenient: false) { replies in
-                self.reply.raw(replies[0])
-                self.completeCommand()
-            }
-        )
-        let token = RequestToken(session: session, command: sequence)
-        shard.broker.unblock(token, ticket: ticket.number, keyPartition: ticket.partition, error: error)
+    private func endWait(_ ticket: KeyTicket, _ error: [UInt8]) {
+        let query = makeQuery(1, isLenient: false) { replies in
+            self.reply.raw(replies[0])
+            self.completeCommand()
+        }
+        pipeline.wait(for: .query(query))
+        shard.broker.unblock(token(query.first), ticket: ticket.number, keyPartition: ticket.partition, error: error)
         shard.calledBroker()
     }
 

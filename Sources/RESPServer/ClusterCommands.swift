@@ -3,13 +3,13 @@ import Primitives
 import RESP
 
 /// The subcommands of CLUSTER.
-extension RESPConnection {
+extension CommandContext {
     func cluster(_ arguments: [[UInt8]]) {
-        guard listener.face == .cluster else { return fail("ERR This instance has cluster support disabled") }
+        guard face.kind == .cluster else { return fail("ERR This instance has cluster support disabled") }
         guard let topology = shard.node.topology else {
             return fail("CLUSTERDOWN The cluster's members are not known yet")
         }
-        switch lastSubcommand {
+        switch subcommand {
         case "slots": clusterSlots(topology)
         case "shards": clusterShards(topology)
         case "nodes": reply.verbatim(nodeLines(topology, topology.nodes.indices.map { $0 }))
@@ -144,13 +144,13 @@ extension RESPConnection {
             return fail("ERR Invalid or out of range slot")
         }
         var question = [Array(".slotcount".utf8), arguments[2]]
-        if lastSubcommand == "getkeysinslot" {
+        if subcommand == "getkeysinslot" {
             guard let limit = Decimal.integer(arguments[3]), limit >= 0 else {
                 return fail("ERR Invalid number of keys")
             }
             question = [Array(".slotkeys".utf8), arguments[2], Decimal.bytes(of: limit)]
         }
-        ask([partition(ofSlot: UInt32(slot))], unit(question), isReadOnly: true) { replies in
+        ask([face.partition(ofSlot: UInt32(slot))], unit(question), isReadOnly: true) { replies in
             self.reply.raw(replies[0])
             self.completeCommand()
         }

@@ -3,7 +3,7 @@ import Primitives
 import RESP
 
 /// The subcommands of COMMAND.
-extension RESPConnection {
+extension CommandContext {
     func command(_ arguments: [[UInt8]]) {
         guard arguments.count > 1 else {
             let all = visibleRows
@@ -11,7 +11,7 @@ extension RESPConnection {
             for row in all { describe(table.commands[row]) }
             return
         }
-        switch lastSubcommand {
+        switch subcommand {
         case "count": reply.integer(visibleRows.count)
         case "info": commandInfo(Array(arguments.dropFirst(2)))
         case "docs": commandDocs(Array(arguments.dropFirst(2)))
@@ -38,11 +38,11 @@ extension RESPConnection {
     }
 
     private var visibleRows: [Int] {
-        table.commands.indices.filter { table.isCommand($0) && isVisible($0) }
+        table.commands.indices.filter { table.isCommand($0) && face.shows($0) }
     }
 
     private func row(_ name: [UInt8]) -> Int? {
-        guard let row = name.withUnsafeBytes({ table.find($0) }), isVisible(row) else {
+        guard let row = name.withUnsafeBytes({ table.find($0) }), face.shows(row) else {
             return nil
         }
         return row

@@ -233,9 +233,9 @@ struct ConfigRefusal: Error {
 }
 
 /// The subcommands of CONFIG.
-extension RESPConnection {
+extension CommandContext {
     func config(_ arguments: [[UInt8]]) {
-        switch lastSubcommand {
+        switch subcommand {
         case "get": configGet(Array(arguments.dropFirst(2)))
         case "set": configSet(arguments)
         case "resetstat": resetStatistics()
@@ -260,9 +260,9 @@ extension RESPConnection {
         let matches: (String) -> Bool = { name in globs.contains { $0.matches(Array(name.utf8)) } }
         var rows: [(String, String)] = []
         for parameter in ConfigParameter.all where matches(parameter.name) {
-            rows.append((parameter.name, parameter.value(settings, listener)))
+            rows.append((parameter.name, parameter.value(settings, face.listener)))
         }
-        guard listener.face != .sentinel, KeyspaceConfiguration.names.contains(where: matches) else {
+        guard face.kind != .sentinel, KeyspaceConfiguration.names.contains(where: matches) else {
             return write(parameters: rows)
         }
         ask([0], unit([Array(".configuration".utf8)]), isReadOnly: true) { replies in
@@ -304,7 +304,8 @@ extension RESPConnection {
                 keyspace += [Array(name.utf8), Array(value.utf8)]
             } else if let parameter = ConfigParameter.find(name) {
                 // A fixed parameter may be set to the value that it already has.
-                if case .fixed = parameter.kind, ConfigParameter.isSame(value, parameter.value(settings, listener)) {
+                if case .fixed = parameter.kind, ConfigParameter.isSame(value, parameter.value(settings, face.listener))
+                {
                     continue
                 }
                 switch parameter.checked(value) {
@@ -321,7 +322,7 @@ extension RESPConnection {
             return reply.ok()
         }
         let unit = unit([Array(".configure".utf8)] + keyspace)
-        ask(Array(0..<keyPartitions), unit, isReadOnly: false) { replies in
+        ask(Array(0..<face.keyPartitions), unit, isReadOnly: false) { replies in
             if let error = replies.first(where: { $0.first == UInt8(ascii: "-") }) {
                 self.reply.raw(error)
             } else {
@@ -355,13 +356,12 @@ extension RESPConnection {
     }
 
     private func resetStatistics() {
-        waiting = .shards
-        shard.node.gather(from: shard) { shard in
+        askShards { shard in
             shard.metrics.reset()
-        } _: { _ in
+        } then: { _ in
             self.shard.node.resetStatistics(at: self.shard.wall)
             self.ask(
-                Array(0..<self.keyPartitions),
+                Array(0..<self.face.keyPartitions),
                 self.unit([Array(".resetstat".utf8)]),
                 isReadOnly: true,
                 isLenient: true

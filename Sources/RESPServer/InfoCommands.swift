@@ -49,7 +49,7 @@ package struct ProcessFigures: Sendable {
 }
 
 /// The INFO command.
-extension RESPConnection {
+extension CommandContext {
     private static let sections = [
         "server", "clients", "memory", "persistence", "stats", "replication", "cpu", "modules", "errorstats", "cluster",
         "keyspace",
@@ -60,25 +60,24 @@ extension RESPConnection {
         var wanted: [String] = []
         for argument in arguments.dropFirst() {
             switch String(decoding: argument, as: UTF8.self).lowercased() {
-            case "default": wanted += RESPConnection.sections
-            case "all", "everything": wanted += RESPConnection.sections + RESPConnection.moreSections
+            case "default": wanted += CommandContext.sections
+            case "all", "everything": wanted += CommandContext.sections + CommandContext.moreSections
             case let name: wanted.append(name)
             }
         }
-        if arguments.count == 1 { wanted = RESPConnection.sections }
-        if listener.face == .sentinel, arguments.count == 1 || wanted.count > 2 { wanted.append("sentinel") }
+        if arguments.count == 1 { wanted = CommandContext.sections }
+        if face.kind == .sentinel, arguments.count == 1 || wanted.count > 2 { wanted.append("sentinel") }
         let order =
-            RESPConnection.sections + RESPConnection.moreSections + (listener.face == .sentinel ? ["sentinel"] : [])
+            CommandContext.sections + CommandContext.moreSections + (face.kind == .sentinel ? ["sentinel"] : [])
         let chosen = order.filter { wanted.contains($0) }
-        waiting = .shards
-        shard.node.gather(from: shard) { shard in
+        askShards { shard in
             var metrics = shard.metrics
             metrics.trackers = shard.tracking.clientCount
             metrics.trackedKeys = shard.tracking.keyCount
             metrics.trackedItems = shard.tracking.itemCount
             metrics.trackedPrefixes = shard.tracking.prefixCount
             return metrics
-        } _: { all in
+        } then: { all in
             var sum = all[0]
             for other in all.dropFirst() { sum.add(other) }
             self.infoFromKeys(chosen, sum)
@@ -87,10 +86,10 @@ extension RESPConnection {
 
     private func infoFromKeys(_ sections: [String], _ metrics: RESPMetrics) {
         let needsKeys = !Set(sections).isDisjoint(with: ["keyspace", "memory", "stats"])
-        guard needsKeys, listener.face != .sentinel else {
+        guard needsKeys, face.kind != .sentinel else {
             return writeInfo(sections, metrics, KeyspaceFigures())
         }
-        ask(partitionsHere, unit([Array(".statistics".utf8)]), isReadOnly: true, isLenient: true) { replies in
+        ask(face.partitions, unit([Array(".statistics".utf8)]), isReadOnly: true, isLenient: true) { replies in
             var figures = KeyspaceFigures()
             for reply in replies { figures.add(reply) }
             self.writeInfo(sections, metrics, figures)
@@ -119,7 +118,7 @@ extension RESPConnection {
         case "cpu": rows = cpuRows
         case "errorstats":
             rows = metrics.errors.sorted { $0.key < $1.key }.map { ("errorstat_\($0.key)", "count=\($0.value)") }
-        case "cluster": rows = [("cluster_enabled", listener.face == .cluster ? "1" : "0")]
+        case "cluster": rows = [("cluster_enabled", face.kind == .cluster ? "1" : "0")]
         case "keyspace": rows = keyspaceRows(keys)
         case "commandstats": rows = commandRows(metrics)
         case "latencystats": rows = latencyRows(metrics)
@@ -133,12 +132,12 @@ extension RESPConnection {
     private var serverRows: [(String, String)] {
         let up = (shard.now - shard.node.started).milliseconds / 1000
         return [
-            ("redis_version", RESPConnection.redisVersion), ("server_name", "vencejo"),
+            ("redis_version", RedisVersion.text), ("server_name", "vencejo"),
             ("vencejo_version", settings.version), ("redis_git_sha1", "00000000"), ("redis_git_dirty", "0"),
-            ("redis_build_id", String(settings.runID.prefix(16))), ("redis_mode", mode), ("os", "Linux"),
+            ("redis_build_id", String(settings.runID.prefix(16))), ("redis_mode", face.mode), ("os", "Linux"),
             ("arch_bits", "64"), ("multiplexing_api", "epoll"),
             ("process_id", String(settings.processID)),
-            ("process_supervised", "no"), ("run_id", settings.runID), ("tcp_port", String(listener.port)),
+            ("process_supervised", "no"), ("run_id", settings.runID), ("tcp_port", String(face.listener.port)),
             ("server_time_usec", String(shard.wall * 1000)), ("uptime_in_seconds", String(up)),
             ("uptime_in_days", String(up / 86400)), ("hz", "100"), ("configured_hz", "100"),
             ("lru_clock", String(shard.wall / 1000 & 0xFFFFFF)), ("executable", "vencejo"), ("config_file", ""),
@@ -161,15 +160,15 @@ extension RESPConnection {
         let process = shard.node.actions.process()
         return [
             ("used_memory", String(keys.memory)),
-            ("used_memory_human", RESPConnection.human(UInt64(clamping: keys.memory))),
+            ("used_memory_human", CommandContext.human(UInt64(clamping: keys.memory))),
             ("used_memory_rss", String(process.residentBytes)),
-            ("used_memory_rss_human", RESPConnection.human(process.residentBytes)),
+            ("used_memory_rss_human", CommandContext.human(process.residentBytes)),
             ("used_memory_peak", String(process.peakBytes)),
-            ("used_memory_peak_human", RESPConnection.human(process.peakBytes)),
+            ("used_memory_peak_human", CommandContext.human(process.peakBytes)),
             ("total_system_memory", String(process.totalMemory)),
-            ("total_system_memory_human", RESPConnection.human(process.totalMemory)), ("used_memory_lua", "0"),
+            ("total_system_memory_human", CommandContext.human(process.totalMemory)), ("used_memory_lua", "0"),
             ("used_memory_scripts", "0"), ("maxmemory", String(keys.maxMemory)),
-            ("maxmemory_human", RESPConnection.human(UInt64(clamping: keys.maxMemory))),
+            ("maxmemory_human", CommandContext.human(UInt64(clamping: keys.maxMemory))),
             ("maxmemory_policy", keys.policy), ("mem_not_counted_for_evict", "0"), ("mem_allocator", "libc"),
             ("active_defrag_running", "0"),
             ("lazyfree_pending_objects", "0"), ("lazyfreed_objects", "0"),
@@ -198,7 +197,7 @@ extension RESPConnection {
     }
 
     private func statsRows(_ metrics: RESPMetrics, _ keys: KeyspaceFigures) -> [(String, String)] {
-        let counts = shard.node.subscriptionCounts
+        let (channels, patterns) = (shard.node.nameCount(.channel), shard.node.nameCount(.pattern))
         return [
             ("total_connections_received", String(metrics.connectionsTotal)),
             ("total_commands_processed", String(metrics.commandsTotal)),
@@ -207,8 +206,9 @@ extension RESPConnection {
             ("rejected_connections", String(metrics.rejectedConnections)), ("sync_full", "0"), ("sync_partial_ok", "0"),
             ("sync_partial_err", "0"), ("expired_keys", String(keys.expired)), ("evicted_keys", String(keys.evicted)),
             ("evicted_clients", "0"), ("keyspace_hits", String(keys.hits)), ("keyspace_misses", String(keys.misses)),
-            ("pubsub_channels", String(counts.channels)), ("pubsub_patterns", String(counts.patterns)),
-            ("pubsubshard_channels", String(counts.shardChannels)), ("latest_fork_usec", "0"), ("total_forks", "0"),
+            ("pubsub_channels", String(channels)), ("pubsub_patterns", String(patterns)),
+            ("pubsubshard_channels", String(shard.node.nameCount(.shard))), ("latest_fork_usec", "0"),
+            ("total_forks", "0"),
             ("migrate_cached_sockets", "0"), ("tracking_total_keys", String(metrics.trackedKeys)),
             ("tracking_total_items", String(metrics.trackedItems)),
             ("tracking_total_prefixes", String(metrics.trackedPrefixes)), ("unexpected_error_replies", "0"),
@@ -226,8 +226,8 @@ extension RESPConnection {
     private var cpuRows: [(String, String)] {
         let process = shard.node.actions.process()
         return [
-            ("used_cpu_sys", RESPConnection.fixed(process.systemSeconds, places: 6)),
-            ("used_cpu_user", RESPConnection.fixed(process.userSeconds, places: 6)),
+            ("used_cpu_sys", CommandContext.fixed(process.systemSeconds, places: 6)),
+            ("used_cpu_user", CommandContext.fixed(process.userSeconds, places: 6)),
             ("used_cpu_sys_children", "0.000000"), ("used_cpu_user_children", "0.000000"),
         ]
     }
@@ -246,7 +246,7 @@ extension RESPConnection {
                 (
                     "cmdstat_\(table.commands[row].name)",
                     "calls=\(count.calls),usec=\(count.microseconds),"
-                        + "usec_per_call=\(RESPConnection.fixed(each, places: 2)),"
+                        + "usec_per_call=\(CommandContext.fixed(each, places: 2)),"
                         + "rejected_calls=\(count.rejected),failed_calls=\(count.failed)"
                 )
             )

@@ -4,6 +4,8 @@ import Primitives
 
 /// Who the client is, and what it may do.
 extension RESPConnection {
+    private var user: RedisUser { client.user }
+
     // MARK: Logging in
 
     /// Returns false if there is no such user, or the password is wrong.
@@ -14,33 +16,61 @@ extension RESPConnection {
             note(.auth, commandInHand.arguments.first ?? [], user: name)
             return false
         }
-        user = found
-        isAuthenticated = true
+        client.logIn(as: found)
         return true
-    }
-
-    /// As for a new connection.
-    func logOut() {
-        user = shard.users.defaultUser
-        isAuthenticated = user.isOpen
     }
 
     /// Called when users have changed. A client of a removed user is closed, and so is one that listens to channels
     /// that its user may not use any more.
     func follow(_ users: UserTable) {
         // A client that changes users gets its reply first.
-        if case .users = waiting { return }
-        guard let now = users[user.name] else { return close() }
-        guard now !== user else { return }
-        user = now
-        if now.name == RedisUser.defaultName, now.isOpen { isAuthenticated = true }
-        if isSubscriber, !mayKeepSubscriptions { close() }
+        if case .users = pipeline.awaited { return }
+        guard let changed = users[user.name] else { return close() }
+        guard changed !== user else { return }
+        client.follow(changed)
+        if !subscriptions.areAllowed(to: changed) { close() }
     }
 
-    private var mayKeepSubscriptions: Bool {
-        user.allowsEverything
-            || (Array(channels.keys) + shardChannels.keys).allSatisfy { user.mayUse(channel: $0, isPattern: false) }
-                && subscribedPatterns.keys.allSatisfy { user.mayUse(channel: $0, isPattern: true) }
+    // MARK: Changing users
+
+    typealias UserChange = (UserTable) throws(RedisUser.RuleRefusal) -> [RESPUserChange]
+
+    /// Changes users in the whole cluster. `change` says how, and is asked again if somebody else has changed users
+    /// meanwhile. `done` gets the number of changed users.
+    func changeUsers(_ change: @escaping UserChange, done: @escaping (Int) -> Void) {
+        let changes: [RESPUserChange]
+        do throws(RedisUser.RuleRefusal) {
+            changes = try change(shard.users)
+        } catch {
+            return fail("ERR \(error.text)")
+        }
+        if changes.isEmpty { return done(0) }
+        pipeline.wait(for: .users)
+        shard.node.changeUsers(from: shard, changes, revision: shard.users.revision) { outcome in
+            if case .done = outcome { self.audit(changes) }
+            guard self.isOpen else { return }
+            self.pipeline.endWait()
+            switch outcome {
+            case .done: done(changes.count)
+            case .outdated: self.changeUsers(change, done: done)
+            case .failed(let reason): self.fail("ERR \(reason)")
+            }
+            if case .users = self.pipeline.awaited { return }
+            self.completeCommand()
+            // The client may have removed or changed its own user.
+            if self.shard.users[self.user.name] == nil { self.finish() } else { self.follow(self.shard.users) }
+        }
+    }
+
+    private func audit(_ changes: [RESPUserChange]) {
+        func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8.self) }
+        for change in changes {
+            // The digests of passwords could be tried out.
+            let rules = change.rules.map { $0.split(separator: 32).filter { $0.first != UInt8(ascii: "#") } }
+            let words = rules.map { ["SETUSER", text(change.name)] + $0.map { text(Array($0)) } }
+            let command = (["ACL"] + (words ?? ["DELUSER", text(change.name)])).joined(separator: " ")
+            shard.node.actions.audit?(command, text(user.name), client.address)
+        }
     }
 
     // MARK: Checks
@@ -79,15 +109,19 @@ extension RESPConnection {
         return SortOptions.refusal(arguments).map { "ERR " + $0 }
     }
 
-    /// Returns the call with the rules for its script, if it runs one: what the user may do, the sizes that channels
-    /// take, and the wish to know what the script calls if there is a monitor.
-    func withScriptRules(_ row: Int, _ arguments: [[UInt8]], needsLimits: Bool = true) -> [[UInt8]] {
-        guard table.rows[row].traits.contains(.script) else { return arguments }
-        var call = user.allowsEverything ? arguments : ScriptCaller.limiting(arguments, to: user.scriptRules)
-        guard shard.broker.featureLevel >= 3 else { return call }
-        if shard.isMonitored { call = ScriptCaller.telling(call) }
-        guard needsLimits else { return call }
-        return call.isEmpty ? shard.scriptLimits : shard.scriptLimits + call
+    /// Returns the call with the rules for its script, if it runs one.
+    func withScriptRules(_ row: Int, _ arguments: [[UInt8]]) -> [[UInt8]] {
+        table.rows[row].traits.contains(.script) ? scriptRules(needsLimits: true).arguments + arguments : arguments
+    }
+
+    /// What the user may do, the sizes that channels take, and the wish to know what a script calls if there is a
+    /// monitor.
+    func scriptRules(needsLimits: Bool) -> ScriptRules {
+        var rules = user.allowsEverything ? [] : ScriptCaller.limiting([], to: user.scriptRules)
+        guard shard.broker.featureLevel >= 3 else { return ScriptRules(arguments: rules, hasLimits: false) }
+        if shard.isMonitored { rules = ScriptCaller.telling(rules) }
+        if needsLimits { rules = rules.isEmpty ? shard.scriptLimits : shard.scriptLimits + rules }
+        return ScriptRules(arguments: rules, hasLimits: true)
     }
 
     /// Removes what a unit tells of its scripts from its replies. Refusals are for ACL LOG, and calls for monitors.
@@ -112,8 +146,9 @@ extension RESPConnection {
         switch reason {
         case .auth:
             shard.note(.credentials) {
-                guard let name, let known = shard.users[name] else { return "\(address): there is no such user" }
-                return "\(address): wrong password for the user \(RESPConnection.shown(known.name)), or it is off"
+                guard let name, let known = shard.users[name] else { return "\(client.address): there is no such user" }
+                return
+                    "\(client.address): wrong password for the user \(RESPConnection.shown(known.name)), or it is off"
             }
         case .command: note(.permission, "it may not run \(RESPConnection.shown(object))")
         case .key, .channel: note(.permission, "it may not use a \(reason), which ACL LOG names")
@@ -130,7 +165,7 @@ extension RESPConnection {
         shard.node.noteRefusal(
             AccessLog.Entry(
                 reason: reason,
-                context: context ?? (transaction != nil || mixedTransaction != nil ? .multi : .toplevel),
+                context: context ?? (transaction.isOpen || mixedTransaction != nil ? .multi : .toplevel),
                 object: Array(object.prefix(1024)),
                 user: Array((name ?? user.name).prefix(1024)),
                 client: description,

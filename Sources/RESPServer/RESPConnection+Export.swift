@@ -14,7 +14,7 @@ extension RESPConnection {
         for index in stride(from: 1, to: arguments.count, by: 2) {
             let name = word(arguments[index])
             if name == "rdb-only" {
-                wantsFileOnly = arguments[index + 1] != Array("0".utf8)
+                client.turn(.wantsFileOnly, on: arguments[index + 1] != Array("0".utf8))
             } else if !RESPConnection.options.contains(name) {
                 return fail("ERR Unrecognized REPLCONF option: \(name)")
             }
@@ -23,7 +23,7 @@ extension RESPConnection {
     }
 
     func sync() {
-        guard wantsFileOnly else {
+        guard client.has(.wantsFileOnly) else {
             return fail(
                 "ERR no changes are sent to Redis's replicas, only files to redis-cli --rdb of Redis 7.0 or newer"
             )
@@ -31,7 +31,7 @@ extension RESPConnection {
         guard shard.broker.featureLevel >= KeyExport.level else {
             return fail("TRYAGAIN a file can be sent when all nodes run a version that knows how")
         }
-        let partitions = partitionsHere
+        let partitions = face.partitions
         // Whoever reads the file knows its end by this mark.
         var generator = SystemRandomNumberGenerator()
         let mark = (0..<40).map { _ in UInt8.random(in: UInt8(ascii: "a")...UInt8(ascii: "z"), using: &generator) }
@@ -50,12 +50,12 @@ extension RESPConnection {
 
     /// Goes on in a later turn, in which other connections are served too, and when the client has taken what was sent.
     private func waitToExport(_ export: KeyExport, _ mark: [UInt8]) {
-        waiting = .export(export, mark: mark)
+        pipeline.wait(for: .export(export, mark: mark))
         exportLater()
     }
 
     func exportLater() {
-        guard case .export = waiting else { return }
+        guard case .export = pipeline.awaited else { return }
         let (me, shard) = (id, shard)
         shard.loop.execute {
             shard.clients[me]?.continueExport()
@@ -64,7 +64,7 @@ extension RESPConnection {
     }
 
     private func continueExport() {
-        guard isWritable, case .export(var export, let mark) = waiting else { return }
+        guard output.isWritable, case .export(var export, let mark) = pipeline.awaited else { return }
         guard let (partition, unit) = export.question else {
             emit(export.end() + mark)
             return completeCommand()

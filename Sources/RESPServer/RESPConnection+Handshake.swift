@@ -1,3 +1,4 @@
+import FanOut
 import Hubs
 import Keys
 import Primitives
@@ -28,16 +29,16 @@ extension RESPConnection {
         guard let number = Decimal.integer(text), number >= 0, number < Int64(Keyspace.databaseCount) else {
             return nil
         }
-        return listener.face == .cluster && number > 0 ? nil : Int(number)
+        return face.kind == .cluster && number > 0 ? nil : Int(number)
     }
 
     func select(_ arguments: [[UInt8]]) {
         guard let number = Decimal.integer(arguments[1]) else {
             return fail("ERR value is not an integer or out of range")
         }
-        if listener.face == .cluster, number != 0 { return fail("ERR SELECT is not allowed in cluster mode") }
+        if face.kind == .cluster, number != 0 { return fail("ERR SELECT is not allowed in cluster mode") }
         guard let database = databaseNumber(arguments[1]) else { return fail("ERR DB index is out of range") }
-        self.database = database
+        client.select(database)
         reply.ok()
     }
 
@@ -50,28 +51,18 @@ extension RESPConnection {
     }
 
     private func resetState() {
-        transaction = nil
-        dropParts()
-        watches = []
+        forgetTransaction()
         endTracking()
-        if isMonitor {
-            isMonitor = false
-            shard.leaveMonitors(self)
-        }
-        database = 0
-        name = []
-        replyMode = .on
-        isNoEvict = false
-        isNoTouch = false
-        readsReplicas = false
-        logOut()
+        if client.has(.monitor) { shard.leaveMonitors(self) }
+        client.reset(defaultUser: shard.users.defaultUser)
+        output.setReplyMode(.on)
         setVersion(2)
         reply.simple("RESET")
     }
 
     private func setVersion(_ version: UInt8) {
         reply.version = version
-        shard.setLane(session.slot, RESPEdge.Lane.resp3, version >= 3)
+        shard.delivery.setForm(session.slot, version)
     }
 
     // MARK: Who the client is
@@ -119,23 +110,20 @@ extension RESPConnection {
         if let credentials {
             guard logIn(credentials.user, credentials.password) else { return fail(RESPConnection.wrongPassword) }
         }
-        guard isAuthenticated else {
+        guard client.isAuthenticated else {
             return fail(
                 "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> "
                     + "<pass> option can be used to authenticate the client and select the RESP protocol version at "
                     + "the same time"
             )
         }
-        if let newName {
-            if let error = nameError(newName) { return fail(error) }
-            name = newName
-        }
+        if let newName, let error = client.setName(newName, limit: settings.clientNameBytes) { return fail(error) }
         setVersion(UInt8(wanted))
         writeGreeting()
     }
 
     private func writeGreeting() {
-        reply.map(listener.face == .sentinel ? 6 : 7)
+        reply.map(face.kind == .sentinel ? 6 : 7)
         reply.bulk("server")
         reply.bulk("redis")
         reply.bulk("version")
@@ -145,35 +133,17 @@ extension RESPConnection {
         reply.bulk("id")
         reply.integer(id)
         reply.bulk("mode")
-        reply.bulk(mode)
-        if listener.face != .sentinel {
+        reply.bulk(face.mode)
+        if face.kind != .sentinel {
             reply.bulk("role")
-            reply.bulk(masterHere == nil ? "master" : "replica")
+            reply.bulk(face.master == nil ? "master" : "replica")
         }
         reply.bulk("modules")
         reply.array(0)
     }
 
-    var mode: String {
-        switch listener.face {
-        case .standalone, .replica: "standalone"
-        case .cluster: "cluster"
-        case .sentinel: "sentinel"
-        }
-    }
-
-    /// Clients choose features by this version. The commands and replies are those of Redis 7.2.
-    static let redisVersion = RedisVersion.text
     /// The version that HELLO names. redis-py caches only if it is at least this one.
     private static let greetedVersion = "7.4.0"
-
-    func nameError(_ name: [UInt8]) -> String? {
-        if name.count > settings.clientNameBytes { return "ERR client name too long" }
-        guard name.allSatisfy({ $0 >= 33 && $0 <= 126 }) else {
-            return "ERR Client names cannot contain spaces, newlines or special characters."
-        }
-        return nil
-    }
 
     // MARK: Small things
 
@@ -185,14 +155,14 @@ extension RESPConnection {
     }
 
     func asking() {
-        guard listener.face == .cluster else { return fail("ERR This instance has cluster support disabled") }
+        guard face.kind == .cluster else { return fail("ERR This instance has cluster support disabled") }
         reply.ok()
     }
 
     /// READONLY and READWRITE.
     func setReadsReplicas(_ isOn: Bool) {
-        guard listener.face == .cluster else { return fail("ERR This instance has cluster support disabled") }
-        readsReplicas = isOn
+        guard face.kind == .cluster else { return fail("ERR This instance has cluster support disabled") }
+        client.turn(.readsReplicas, on: isOn)
         reply.ok()
     }
 
@@ -215,20 +185,20 @@ extension RESPConnection {
     /// Each owner says how many replicas have everything that is committed now. That includes all writes of this
     /// connection that were answered.
     private func askForReplicas(_ wait: ReplicaWait) {
-        let query = makeQuery(keyPartitions, isLenient: true) { replies in
+        let query = makeQuery(face.keyPartitions, isLenient: true) { replies in
             let counts = replies.map { Decimal.integer($0.dropFirst().dropLast(2)) ?? 0 }
             var wait = wait
             wait.have = counts.min() ?? 0
             self.replicasCounted(wait)
         }
-        waiting = .replicas(wait, query)
-        send(query, to: Array(0..<keyPartitions), KeyUnit(kind: .replicas).encoded(), isReadOnly: true)
+        pipeline.wait(for: .replicas(wait, query))
+        send(query, to: Array(0..<face.keyPartitions), KeyUnit(kind: .replicas).encoded(), isReadOnly: true)
     }
 
     private func replicasCounted(_ wait: ReplicaWait) {
         guard wait.have >= wait.count || shard.now >= wait.deadline else {
             // `checkReplicas` asks again at the next tick.
-            waiting = .replicas(wait, nil)
+            pipeline.wait(for: .replicas(wait, nil))
             return
         }
         shard.waitingForReplicas.removeAll { $0 === self }
@@ -238,97 +208,15 @@ extension RESPConnection {
 
     /// Called at every tick.
     func checkReplicas() {
-        guard case .replicas(let wait, let query) = waiting else { return }
+        guard case .replicas(let wait, let query) = pipeline.awaited else { return }
         if query == nil {
             finishIfEnded()
-            if phase == .open { askForReplicas(wait) }
+            if isOpen { askForReplicas(wait) }
         } else if shard.now >= wait.deadline {
             // The owners have not answered in time.
             replicasCounted(wait)
         }
     }
 
-    func lolwut() { reply.verbatim("Vencejo \(settings.version) (Redis ver. \(RESPConnection.redisVersion))\n") }
-
-    // MARK: MONITOR
-
-    func monitor() {
-        if mixedTransaction != nil || transaction != nil { return fail("ERR MONITOR isn't allowed in a transaction") }
-        guard !isMonitor else { return reply.ok() }
-        isMonitor = true
-        shard.joinMonitors(self)
-        reply.ok()
-    }
-
-    /// Shows a command to the monitors of the node. Administrative commands are not shown, as in Redis.
-    func feedMonitors(_ row: Int, _ arguments: [[UInt8]]) {
-        let command = table.commands[row]
-        if command.flags.contains(.admin) || command.name == "quit" || command.name == "reset" && isMonitor { return }
-        let open = ["auth": 1, "hello": 1, "acl": 2][command.name] ?? .max
-        let words = arguments.enumerated().map { $0 < open ? RESPConnection.quoted($1) : "\"(redacted)\"" }
-        showMonitors("\(database) \(address)", words)
-    }
-
-    /// `source` is the database and the client's address, or `lua`.
-    func showMonitors(_ source: String, _ words: [String]) {
-        let micros = String(shard.wall % 1000 * 1000)
-        let time = "\(shard.wall / 1000)." + String(repeating: "0", count: 6 - micros.utf8.count) + micros
-        let bytes = Array("+\(time) [\(source)] \(words.joined(separator: " "))\r\n".utf8)
-        for shard in shard.node.shards {
-            if shard === self.shard {
-                shard.showMonitors(bytes)
-            } else {
-                shard.loop.execute { shard.showMonitors(bytes) }
-            }
-        }
-    }
-
-    /// Quotes bytes like redis-cli (sds.c: sdscatrepr).
-    static func quoted(_ bytes: [UInt8]) -> String {
-        var text = "\""
-        for byte in bytes {
-            switch byte {
-            case UInt8(ascii: "\\"): text += "\\\\"
-            case UInt8(ascii: "\""): text += "\\\""
-            case 10: text += "\\n"
-            case 13: text += "\\r"
-            case 9: text += "\\t"
-            case 7: text += "\\a"
-            case 8: text += "\\b"
-            case 32...126: text.unicodeScalars.append(UnicodeScalar(byte))
-            default:
-                let digits = String(byte, radix: 16)
-                text += "\\x" + (digits.utf8.count < 2 ? "0" : "") + digits
-            }
-        }
-        return text + "\""
-    }
-
-    // MARK: HELP
-
-    func help(_ container: String, _ lines: [String]) {
-        let all =
-            ["\(container) <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"] + lines + [
-                "HELP", "    Print this help.",
-            ]
-        reply.array(all.count)
-        for line in all { reply.simple(line) }
-    }
-}
-
-extension RESPEdge {
-    func joinMonitors(_ connection: RESPConnection) {
-        monitors.append(connection)
-        node.monitorsChanged(by: 1)
-    }
-
-    func leaveMonitors(_ connection: RESPConnection) {
-        monitors.removeAll { $0 === connection }
-        node.monitorsChanged(by: -1)
-    }
-
-    func showMonitors(_ line: [UInt8]) {
-        for connection in monitors { connection.emit(line) }
-        finishInput()
-    }
+    func lolwut() { reply.verbatim("Vencejo \(settings.version) (Redis ver. \(RedisVersion.text))\n") }
 }

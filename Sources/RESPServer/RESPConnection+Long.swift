@@ -11,8 +11,6 @@ extension RESPConnection {
     static let longCommand = 4 << 20
     /// The same in a transaction, whose other commands have to go together.
     private static let longInTransaction = 1 << 20
-    /// Larger parts would hold up the commands of others.
-    static let partBytes = 1 << 20
 
     func isLong(_ bytes: Int, inTransaction: Bool = false) -> Bool {
         bytes > (inTransaction ? RESPConnection.longInTransaction : RESPConnection.longCommand)
@@ -23,7 +21,7 @@ extension RESPConnection {
     func runLong(_ row: Int, _ arguments: [[UInt8]], _ partition: Int) {
         begin(row, arguments)
         sendParts(of: withScriptRules(row, arguments), to: partition) { run in
-            self.parts = []
+            _ = self.pipeline.takeParts()
             self.ask([partition], self.unit(run), isReadOnly: false) { replies in
                 self.reply.raw(self.withoutNotes(replies[0]))
                 self.forgetReads(row, arguments)
@@ -35,39 +33,34 @@ extension RESPConnection {
     /// Tells a client with CLIENT TRACKING not to keep what a long command has read: changes may have come before the
     /// reply.
     private func forgetReads(_ row: Int, _ arguments: [[UInt8]]) {
-        guard tracking != nil, table.rows[row].flags.contains(.readonly) else { return }
+        guard tracking.isOn, table.rows[row].flags.contains(.readonly) else { return }
         let keys = table.commands[row].keyPositions(arguments) ?? []
-        tracking?.awaited += keys.map { arguments[$0.index] }
-        forgetAwaitedReads()
+        let read = tracking.takeAwaitedKeys() + keys.map { arguments[$0.index] }
+        if !read.isEmpty { invalidate(.keys(read)) }
     }
 
     /// Sends the arguments, and passes the command that runs them to `done`. An error ends the current command.
     func sendParts(of arguments: [[UInt8]], to partition: Int, _ done: @escaping ([[UInt8]]) -> Void) {
         var writer = ByteWriter(capacity: arguments.reduce(8) { $0 + $1.count + 8 })
         KeyUnit.write(arguments, to: &writer)
-        let ticket = Ticket(number: shard.broker.nextTicket(), partition: partition)
-        parts.append(ticket)
+        let ticket = KeyTicket(number: shard.broker.nextTicket(), partition: partition)
+        pipeline.beginParts(ticket)
         sendPart(writer.bytes[...], of: ticket, done)
     }
 
-    private func sendPart(_ rest: ArraySlice<UInt8>, of ticket: Ticket, _ done: @escaping ([[UInt8]]) -> Void) {
-        let part = rest.prefix(RESPConnection.partBytes)
-        let cost = part.count + RESPConnection.unitOverhead
-        guard shard.mayBegin(cost) else {
-            nextPart = { self.sendPart(rest, of: ticket, done) }
-            waiting = .room
+    private func sendPart(_ rest: ArraySlice<UInt8>, of ticket: KeyTicket, _ done: @escaping ([[UInt8]]) -> Void) {
+        let part = rest.prefix(CommandPipeline.partBytes)
+        guard pipeline.launchPart(bytes: part.count, &shard.budget) else {
+            pipeline.wait(for: .room { self.sendPart(rest, of: ticket, done) })
             return shard.awaitRoom(self)
         }
-        partUnderWay = cost
-        shard.bytesUnderWay += cost
         var unit = KeyUnit(kind: .commands)
         unit.ticket = ticket.number
         let words = [Array(".part".utf8), Decimal.bytes(of: Int64(rest.startIndex)), Array(part)]
-        unit.items = [.command(database: database, arguments: words)]
+        unit.items = [.command(database: client.database, arguments: words)]
         // A part that was not taken has changed nothing, so it does not matter why.
         ask([ticket.partition], unit.encoded(), isReadOnly: false, isLenient: true) { replies in
-            self.shard.bytesUnderWay -= self.partUnderWay
-            self.partUnderWay = 0
+            self.pipeline.landPart(&self.shard.budget)
             guard replies[0].starts(with: "$16\r\n".utf8) else {
                 self.dropParts()
                 let isKnown = replies[0].starts(with: "-TRYAGAIN".utf8)
@@ -84,9 +77,9 @@ extension RESPConnection {
 
     /// Removes what waits at key partitions and will not run.
     func dropParts() {
+        let parts = pipeline.takeParts()
         guard !parts.isEmpty else { return }
         for ticket in parts { shard.broker.cancel(ticket: ticket.number, keyPartition: ticket.partition) }
-        parts = []
         shard.calledBroker()
     }
 }

@@ -16,8 +16,8 @@ extension RESPConnection {
                 time: shard.wall / 1000,
                 microseconds: microseconds,
                 arguments: arguments,
-                address: address,
-                name: self.name
+                address: client.address,
+                name: client.name
             )
         )
     }

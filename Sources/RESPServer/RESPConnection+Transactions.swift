@@ -3,156 +3,101 @@ import Keys
 import Primitives
 import RESP
 
-/// The commands between MULTI and EXEC.
-struct Transaction {
-    struct Queued {
-        var row: Int
-        var arguments: [[UInt8]]
-        /// True if a key partition executes it, false if the shard does.
-        var isKeys: Bool
-        /// Runs the command if its arguments have gone to the key partition already. `arguments` is then without those
-        /// that are long.
-        var run: [[UInt8]]?
-        /// Whose rules are in `run`.
-        var user: RedisUser?
-        var place: RESPConnection.Place?
-    }
-
-    var queue: [Queued] = []
-    var bytes = 0
-    /// True if a command was refused. EXEC then executes nothing.
-    var isRefused = false
-}
-
-/// A key of WATCH, with its version at that time.
-struct WatchedKey {
-    var partition: Int
-    var slot: UInt32
-    var watch: KeyUnit.Watch
-}
-
-/// An EXEC of a transaction with commands that the shard itself answers. The commands on keys are executed first, as a
-/// whole. Then the shard's commands run in order, and the replies are put together in the order of the queue.
-struct MixedTransaction {
-    var queue: [Transaction.Queued]
-    var exec: CommandInHand
-    var next = 0
-    /// The replies to the commands on keys, in order.
-    var keyReplies: [[UInt8]]
-    var nextKeyReply = 0
-    /// Where the reply to the current command begins.
-    var mark = 0
-    /// True while `continueTransaction` is on the stack.
-    var isAdvancing = false
-}
-
+/// MULTI, WATCH and EXEC.
 extension RESPConnection {
     func multi() {
-        guard transaction == nil else { return fail("ERR MULTI calls can not be nested") }
-        transaction = Transaction()
+        guard !transaction.isOpen else { return fail("ERR MULTI calls can not be nested") }
+        transaction.open()
         reply.ok()
     }
 
     func discard() {
-        guard transaction != nil else { return fail("ERR DISCARD without MULTI") }
+        guard transaction.isOpen else { return fail("ERR DISCARD without MULTI") }
         forgetTransaction()
         reply.ok()
     }
 
-    private func forgetTransaction() {
-        transaction = nil
+    func forgetTransaction() {
+        transaction.take()
         dropParts()
-        watches = []
     }
 
     func unwatch() {
-        watches = []
+        transaction.unwatch()
         reply.ok()
     }
 
     /// Queues a command of a transaction.
-    func enqueue(_ row: Int, _ base: UnsafeRawBufferPointer, _ ranges: [Range<Int>]) -> Bool {
-        let command = table.commands[row]
-        let arguments = arguments(base, ranges)
+    func enqueue(_ row: Int, _ arguments: [[UInt8]]) {
         let isKeys = table.rows[row].traits.contains(.keys)
+        let size = Transaction.size(of: arguments)
+        let isLong = isKeys && isLong(size, inTransaction: true)
+        if let error = refusalInTransaction(row, arguments, size: isLong ? 0 : size) {
+            _ = refuse(row, error)
+            return
+        }
         shard.metrics.commandsTotal += 1
-        let bytes = arguments.reduce(0) { $0 + $1.count + 16 }
-        let isLong = isKeys && isLong(bytes, inTransaction: true)
-        if command.flags.contains(.noMulti) {
-            transaction?.isRefused = true
-            reply.error("ERR Command not allowed inside a transaction")
-        } else if transaction!.queue.count >= settings.transactionCommands
-            || transaction!.bytes + (isLong ? 0 : bytes) > settings.transactionBytes
-        {
-            transaction?.isRefused = true
-            reply.error(
-                "ERR transaction too large: its bounds are \(settings.transactionCommands) commands and "
-                    + "\(settings.transactionBytes) bytes"
-            )
-        } else if isKeys, case .refused(let text) = placeIfSpread(row, arguments) {
-            transaction?.isRefused = true
-            reply.error(text)
-        } else if isLong {
-            enqueueLong(row, arguments)
-            return true
-        } else {
-            transaction?.queue.append(Transaction.Queued(row: row, arguments: arguments, isKeys: isKeys))
-            transaction?.bytes += bytes
-            reply.simple("QUEUED")
-        }
-        if reply.bytes.first == UInt8(ascii: "-") {
-            shard.metrics.commands[row].rejected += 1
-            countError(reply.bytes)
-        }
+        if isLong { return enqueueLong(row, arguments) }
+        transaction.add(Transaction.Queued(row: row, arguments: arguments, isKeys: isKeys))
+        reply.simple("QUEUED")
         flushReply()
-        return true
+    }
+
+    private func refusalInTransaction(_ row: Int, _ arguments: [[UInt8]], size: Int) -> String? {
+        if table.rows[row].flags.contains(.noMulti) { return "ERR Command not allowed inside a transaction" }
+        guard transaction.hasRoom(for: size, settings) else {
+            return "ERR transaction too large: its bounds are \(settings.transactionCommands) commands and "
+                + "\(settings.transactionBytes) bytes"
+        }
+        guard table.rows[row].traits.contains(.keys), case .refused(let text) = place(row, arguments) else {
+            return nil
+        }
+        return text
     }
 
     /// Sends a long command of a transaction to the key partition at once, where it waits for EXEC.
     private func enqueueLong(_ row: Int, _ arguments: [[UInt8]]) {
         var home = 0
-        let place = placeIfSpread(row, arguments)
+        let place = place(row, arguments)
         if case .partition(let partition, _) = place { home = partition }
         // Only the names of keys are needed from here on, for CLIENT TRACKING.
         let short = arguments.map { $0.count > 64 << 10 ? [] : $0 }
         commandInHand = CommandInHand(row: row, started: shard.loop.now, arguments: short)
-        // If a part is refused, so is EXEC.
-        let wasRefused = transaction?.isRefused == true
-        transaction?.isRefused = true
-        let user = user
+        transaction.beginLongCommand()
+        let user = client.user
         sendParts(of: withScriptRules(row, arguments), to: home) { run in
-            self.transaction?.isRefused = wasRefused
-            self.transaction?.queue.append(
+            self.transaction.add(
                 Transaction.Queued(row: row, arguments: short, isKeys: true, run: run, user: user, place: place)
             )
-            self.transaction?.bytes += short.reduce(0) { $0 + $1.count + 16 }
             self.reply.simple("QUEUED")
             self.flushReply()
             self.proceed()
         }
     }
 
-    private func placeIfSpread(_ row: Int, _ arguments: [[UInt8]]) -> Place {
-        keyPartitions > 1 || listener.face == .cluster ? place(row, arguments) : .partition(0, slot: nil)
+    private func place(_ row: Int, _ arguments: [[UInt8]]) -> Face.Place {
+        guard face.spreadsKeys else { return .partition(0, slot: nil) }
+        return face.place(row, arguments, readsReplicas: client.has(.readsReplicas))
     }
 
     // MARK: WATCH
 
     func watch(_ arguments: [[UInt8]]) {
-        guard transaction == nil else { return fail("ERR WATCH inside MULTI is not allowed") }
+        guard !transaction.isOpen else { return fail("ERR WATCH inside MULTI is not allowed") }
         var wanted: [WatchedKey] = []
-        var known = Set(watches.lazy.filter { $0.watch.database == self.database }.map(\.watch.key))
+        let database = client.database
+        var known = Set(transaction.watches.lazy.filter { $0.watch.database == database }.map(\.watch.key))
         for key in arguments.dropFirst() {
             let slot = HashSlot.slot(of: key)
-            let home = partition(ofSlot: slot)
-            if listener.face == .cluster {
+            let home = face.partition(ofSlot: slot)
+            if face.kind == .cluster {
                 if let first = wanted.first, first.slot != slot {
-                    return fail("CROSSSLOT Keys in request don't hash to the same slot")
+                    return fail(Face.crossSlot)
                 }
-                if let text = redirection(home, slot) { return fail(text) }
+                if case .refused(let text) = face.place(of: slot, mayReadReplica: false) { return fail(text) }
             }
             guard known.insert(key).inserted else { continue }
-            guard watches.count + wanted.count < settings.watchedKeys else {
+            guard transaction.watches.count + wanted.count < settings.watchedKeys else {
                 return fail("ERR too many watched keys: at most \(settings.watchedKeys)")
             }
             let watch = KeyUnit.Watch(database: database, key: key, version: 0)
@@ -180,7 +125,7 @@ extension RESPConnection {
                 return true
             }
             guard isWhole else { return self.closeUnknown() }
-            self.watches += here
+            self.transaction.watch(here)
             self.askVersions(others)
         }
     }
@@ -195,28 +140,27 @@ extension RESPConnection {
     }
 
     func execute() {
-        guard let transaction else { return fail("ERR EXEC without MULTI") }
+        guard transaction.isOpen else { return fail("ERR EXEC without MULTI") }
         let refusal = refusalOfUser(transaction)
-        self.transaction = nil
-        // Empty if the transaction was sent. The key partition then takes care of them.
+        let transaction = transaction.take()
+        // There are none if the transaction was sent. The key partition then takes care of them.
         defer { dropParts() }
-        let watched = watches
-        watches = []
+        let watched = transaction.watches
         if transaction.isRefused {
             return fail("EXECABORT Transaction discarded because of previous errors.")
         }
         if let refusal { return fail("EXECABORT Transaction discarded because of: \(refusal)") }
         var home: (partition: Int, slot: UInt32?)?
         for queued in transaction.queue where queued.isKeys {
-            switch queued.place ?? placeIfSpread(queued.row, queued.arguments) {
+            switch queued.place ?? place(queued.row, queued.arguments) {
             case .partition(let partition, let slot):
                 guard let slot else { continue }
-                if let known = home, known.partition != partition || listener.face == .cluster && known.slot != slot {
-                    return fail("CROSSSLOT Keys in request don't hash to the same slot")
+                if let known = home, known.partition != partition || face.kind == .cluster && known.slot != slot {
+                    return fail(Face.crossSlot)
                 }
                 home = (partition, slot)
             case .everywhere:
-                if keyPartitions > 1 {
+                if face.keyPartitions > 1 {
                     return fail(
                         "ERR \(table.commands[queued.row].name) in a transaction needs a single key partition"
                     )
@@ -226,7 +170,7 @@ extension RESPConnection {
         }
         let partition = home?.partition ?? watched.first?.partition ?? 0
         guard watched.allSatisfy({ $0.partition == partition }) else {
-            return fail("CROSSSLOT Keys in request don't hash to the same slot")
+            return fail(Face.crossSlot)
         }
         runTransaction(transaction.queue, watched, partition)
     }
@@ -234,10 +178,10 @@ extension RESPConnection {
     /// The user's rules may have changed since the commands were queued.
     private func refusalOfUser(_ transaction: Transaction) -> String? {
         // The rules for a long script went with it.
-        if transaction.queue.contains(where: { $0.run != nil && $0.user !== user }) {
+        if transaction.queue.contains(where: { $0.run != nil && $0.user !== client.user }) {
             return "ERR the rules of the user have changed since MULTI: try again"
         }
-        guard !user.allowsEverything, !transaction.isRefused else { return nil }
+        guard !client.user.allowsEverything, !transaction.isRefused else { return nil }
         return transaction.queue.lazy.compactMap { queued in
             self.refusalOfUser(self.table.container(of: queued.row), queued.arguments)
         }.first
@@ -245,12 +189,12 @@ extension RESPConnection {
 
     private func runTransaction(_ queue: [Transaction.Queued], _ watched: [WatchedKey], _ partition: Int) {
         var commands: [(database: Int, arguments: [[UInt8]])] = []
-        var current = database
+        var current = client.database
         var isReadOnly = true
         for queued in queue {
             if queued.isKeys {
                 commands.append((current, queued.run ?? withScriptRules(queued.row, queued.arguments)))
-                let isLogged = table.rows[queued.row].traits.contains(.logged) && !isReadOnlyHere
+                let isLogged = table.rows[queued.row].traits.contains(.logged) && !face.isReadOnly
                 if isLogged || queued.run != nil { isReadOnly = false }
             } else if table.commands[queued.row].name == "select",
                 let number = databaseNumber(queued.arguments[1])
@@ -262,19 +206,24 @@ extension RESPConnection {
         var sent = KeyUnit(kind: .commands)
         sent.isRESP3 = version >= 3
         sent.items = [.transaction(watches: watched.map(\.watch), commands: commands)]
-        unitRows = [UInt16(commandInHand.row)]
-        let started = shard.now
-        parts = []
-        send(sent.encoded(), to: partition, isReadOnly: isReadOnly, ticket: 0)
-        waiting = .transaction { outcome in
-            guard case .replied(let bytes) = outcome else { return self.closeUnknown() }
-            self.transactionAnswered(queue, bytes, since: started)
-        }
+        _ = pipeline.takeParts()
+        let rows = [UInt16(commandInHand.row)]
+        send(
+            Unit(
+                rows: rows,
+                bytes: sent.encoded(),
+                partition: partition,
+                ticket: 0,
+                isReadOnly: isReadOnly,
+                started: shard.now
+            )
+        )
+        pipeline.awaitTransaction(queue)
         // Nothing that has changed since can have arrived within this turn.
-        if tracking != nil { for queued in queue where queued.isKeys { rememberReads(queued.row, queued.arguments) } }
+        if tracking.isOn { for queued in queue where queued.isKeys { rememberReads(queued.row, queued.arguments) } }
     }
 
-    private func transactionAnswered(_ queue: [Transaction.Queued], _ bytes: [UInt8], since started: Instant) {
+    func transactionAnswered(_ queue: [Transaction.Queued], _ bytes: [UInt8], since started: Instant) {
         guard let elements = ReplyScanner.elements(bytes) else {
             // A watched key has changed.
             reply.raw(bytes)
@@ -285,9 +234,7 @@ extension RESPConnection {
         var next = 0
         for queued in queue where queued.isKeys && next < replies.count {
             if shard.isMonitored { feedMonitors(queued.row, queued.arguments) }
-            let isFailed = replies[next].first == UInt8(ascii: "-")
-            shard.metrics.commands[queued.row].called(microseconds: each, failed: isFailed)
-            if isFailed { countError(replies[next]) }
+            shard.metrics.count(queued.row, microseconds: each, reply: replies[next])
             count(queued.row)
             next += 1
         }
@@ -301,34 +248,25 @@ extension RESPConnection {
 
     private func beginMixedTransaction(_ queue: [Transaction.Queued], keyReplies: [[UInt8]]) {
         reply.array(queue.count)
-        setHolding(true)
-        mixedTransaction = MixedTransaction(queue: queue, exec: commandInHand, keyReplies: keyReplies)
+        holdMessages()
+        mixedTransaction = MixedTransaction(queue, keyReplies: keyReplies, exec: commandInHand)
         continueTransaction()
     }
 
     /// Runs the transaction's commands until one must wait. Called again when that command has its reply.
     func continueTransaction() {
-        guard mixedTransaction?.isAdvancing == false else { return }
-        mixedTransaction?.isAdvancing = true
-        while let current = mixedTransaction, phase == .open {
-            guard current.next < current.queue.count else { return endMixedTransaction(current) }
-            let queued = current.queue[current.next]
-            mixedTransaction?.next += 1
-            if queued.isKeys {
-                reply.raw(current.keyReplies[current.nextKeyReply])
-                mixedTransaction?.nextKeyReply += 1
-                continue
+        guard let mixed = mixedTransaction else { return }
+        mixed.advance {
+            while pipeline.isIdle {
+                switch mixed.next(mark: reply.count) {
+                case .reply(let bytes): reply.raw(bytes)
+                case .run(let command): run(command.row, command.arguments)
+                case .finish(let exec):
+                    mixedTransaction = nil
+                    commandInHand = exec
+                    return completeCommand()
+                }
             }
-            mixedTransaction?.mark = reply.count
-            run(queued.row, queued.arguments)
-            if !isIdle { break }
         }
-        mixedTransaction?.isAdvancing = false
-    }
-
-    private func endMixedTransaction(_ ended: MixedTransaction) {
-        mixedTransaction = nil
-        commandInHand = ended.exec
-        completeCommand()
     }
 }

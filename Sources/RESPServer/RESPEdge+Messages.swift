@@ -1,3 +1,4 @@
+import FanOut
 import Hubs
 import Keys
 import Primitives
@@ -42,8 +43,13 @@ package enum ChannelName {
     package static func isReserved(_ name: some Collection<UInt8>) -> Bool { name.starts(with: shardPrefix) }
 }
 
-/// A message in the forms that the subscribers of a shard need. Each form is encoded at most once.
-struct EncodedMessage {
+/// A message for subscribers, in one version of the protocol.
+struct PushFrame: SharedFrame {
+    let bytes: [UInt8]
+}
+
+/// A message for the subscribers of a channel or a pattern.
+struct PushMessage {
     private enum Form {
         case message(kind: StaticString, name: ArraySlice<UInt8>)
         case pattern([UInt8], name: ArraySlice<UInt8>)
@@ -51,9 +57,6 @@ struct EncodedMessage {
 
     private let form: Form
     private let payload: ArraySlice<UInt8>
-    /// Numbers of the encoded message in the `FrameTree`, by protocol version; -1: not encoded yet.
-    private var resp2: Int32 = -1
-    private var resp3: Int32 = -1
 
     init(channel: RESPEdge.Channel, payload: ArraySlice<UInt8>) {
         form = .message(kind: channel.kind == .channel ? "message" : "smessage", name: channel.name[...])
@@ -81,14 +84,6 @@ struct EncodedMessage {
         }
         writer.bulk(payload)
         return writer.bytes
-    }
-
-    mutating func frame(isRESP3: Bool, in tree: inout FrameTree) -> Int32 {
-        let known = isRESP3 ? resp3 : resp2
-        if known >= 0 { return known }
-        let made = tree.add(bytes(isRESP3: isRESP3))
-        if isRESP3 { resp3 = made } else { resp2 = made }
-        return made
     }
 }
 
@@ -124,40 +119,36 @@ extension RESPEdge {
 
     func broadcast(_ room: HubRoomID, _ publication: Publication) {
         let subscribers = broker.liveSubscribers(of: room)
-        guard subscribers.contains(where: { isOurs($0) }), let payload = payload(of: publication) else { return }
-        var message = EncodedMessage(channel: channel(of: room), payload: payload)
-        spread(&message, to: subscribers)
+        guard subscribers.contains(where: { delivery.isOpen($0) }), let payload = payload(of: publication) else {
+            return
+        }
+        let message = PushMessage(channel: channel(of: room), payload: payload)
+        spread(message, to: subscribers)
     }
-
-    @inline(__always)
-    private func isOurs(_ slot: UInt32) -> Bool { Int(slot) < lanes.count && lanes[Int(slot)].state & Lane.open != 0 }
 
     /// Adds a message to the list of each of these sessions that belongs to the shim.
-    private func spread(_ message: inout EncodedMessage, to subscribers: [UInt32]) {
-        var count: UInt64 = 0
-        for slot in subscribers where isOurs(slot) {
-            let state = lanes[Int(slot)].state
-            let frame = message.frame(isRESP3: state & Lane.resp3 != 0, in: &tree)
-            count += 1
-            if state & Lane.held != 0 {
-                hold(frame, slot)
-                continue
-            }
-            lanes[Int(slot)].node = tree.extend(lanes[Int(slot)].node, by: frame)
-            mark(slot)
-        }
-        metrics.deliveries &+= count
+    private func spread(_ message: PushMessage, to subscribers: [UInt32]) {
+        let served = delivery.spread(to: subscribers) { PushFrame(bytes: message.bytes(isRESP3: $0 >= 3)) }
+        metrics.deliveries &+= UInt64(served + delivery.congested.count)
+        if !delivery.congested.isEmpty { hold(message) }
     }
 
-    private func hold(_ frame: Int32, _ slot: UInt32) {
-        session(at: slot)?.hold(tree.frame(frame))
+    /// Gives a message to the connections that hold messages back behind a reply.
+    private func hold(_ message: PushMessage) {
+        var encoded: [UInt8: [UInt8]] = [:]
+        for slot in delivery.congested {
+            guard let connection = session(at: slot) else { continue }
+            let bytes = encoded[connection.version] ?? message.bytes(isRESP3: connection.version >= 3)
+            encoded[connection.version] = bytes
+            connection.hold(bytes)
+        }
     }
 
     /// Delivers a message to one connection.
     func deliver(_ publication: Publication, _ room: HubRoomID, to connection: RESPConnection) {
         guard let payload = payload(of: publication) else { return }
-        var message = EncodedMessage(channel: channel(of: room), payload: payload)
-        spread(&message, to: [connection.session.slot])
+        let message = PushMessage(channel: channel(of: room), payload: payload)
+        spread(message, to: [connection.session.slot])
     }
 
     /// Delivers a message to the subscribers of all matching patterns, once for each pattern.
@@ -166,8 +157,8 @@ extension RESPEdge {
         else { return }
         let channel = settings.channelNames.channel(of: room)
         for row in patterns.rows where row.glob.matches(channel) {
-            var message = EncodedMessage(pattern: row.glob.pattern, name: channel, payload: payload)
-            spread(&message, to: row.subscribers)
+            let message = PushMessage(pattern: row.glob.pattern, name: channel, payload: payload)
+            spread(message, to: row.subscribers)
         }
     }
 }

@@ -1,4 +1,5 @@
 import DequeModule
+import FanOut
 import Hubs
 import Keys
 import Primitives
@@ -32,7 +33,7 @@ package final class RESPEdge: @unchecked Sendable {
     private var sessions: ContiguousArray<RESPConnection?> = []
     private(set) var clients: [UInt64: RESPConnection] = [:]
     /// Connections that wait for a key, by ticket.
-    var tickets: [UInt64: RESPConnection] = [:]
+    private var tickets: [UInt64: RESPConnection] = [:]
     /// Connections that wait for replicas (WAIT).
     var waitingForReplicas: [RESPConnection] = []
     /// Connections that wait for the end of CLIENT PAUSE.
@@ -54,9 +55,9 @@ package final class RESPEdge: @unchecked Sendable {
     /// The number of shards of the node, which share its limits.
     private(set) var shardCount = 1
 
-    /// The size of the units and publishes in flight of all connections of this shard, and its limit.
-    package internal(set) var bytesUnderWay = 0
-    private(set) var mostBytesUnderWay = 0
+    var budget: FlightBudget
+    /// The size of the units and publishes in flight of all connections of this shard.
+    package var bytesUnderWay: Int { budget.bytes }
 
     /// Connections whose unit waits for room and that have nothing else in flight, oldest first.
     private var awaitingRoom: Deque<RESPConnection> = []
@@ -64,23 +65,10 @@ package final class RESPEdge: @unchecked Sendable {
     private var awaitingTick: Deque<RESPConnection> = []
 
     // Output.
-    var lanes: ContiguousArray<Lane> = []
-    var tree = FrameTree()
-    private var dirty: ContiguousArray<UInt32> = []
+    /// The form of a lane is its version of the protocol.
+    var delivery = Delivery<PushFrame>()
     var channels: ContiguousArray<Channel?> = []
     var patterns = PatternTable()
-
-    struct Lane {
-        /// The session is a connection of the shim.
-        static let open: UInt8 = 1
-        static let resp3: UInt8 = 2
-        /// Messages are held back behind a reply.
-        static let held: UInt8 = 4
-        static let dirty: UInt8 = 8
-
-        var node = FrameTree.root
-        var state: UInt8 = 0
-    }
 
     /// A room that connections here are subscribed to.
     struct Channel {
@@ -95,6 +83,7 @@ package final class RESPEdge: @unchecked Sendable {
         self.loop = loop
         self.broker = broker
         settings = node.settings
+        budget = FlightBudget(settings, shards: 1)
         users = node.users
         scriptLimits = settings.messageLimits.ofChannels(settings.channelNames)?.arguments ?? []
         now = loop.now
@@ -108,7 +97,8 @@ package final class RESPEdge: @unchecked Sendable {
     /// Called when all edges of the node exist.
     package func start() {
         shardCount = max(1, node.shards.count)
-        mostBytesUnderWay = settings.nodeBytesUnderWay / shardCount
+        assert(clients.isEmpty, "connections come after the start")
+        budget = FlightBudget(settings, shards: shardCount)
     }
 
     // MARK: Connections
@@ -150,16 +140,13 @@ package final class RESPEdge: @unchecked Sendable {
         let connection = RESPConnection(
             shard: self,
             stream: stream,
-            address: address,
-            listener: listener,
-            id: id,
-            session: session
+            session: session,
+            face: Face(listener, of: self),
+            client: ClientFacts(id: id, address: address, defaultUser: users.defaultUser, now: now)
         )
         while sessions.count <= Int(session.slot) { sessions.append(nil) }
-        while lanes.count <= Int(session.slot) { lanes.append(Lane()) }
         sessions[Int(session.slot)] = connection
-        lanes[Int(session.slot)].node = FrameTree.root
-        lanes[Int(session.slot)].state = lanes[Int(session.slot)].state & Lane.dirty | Lane.open
+        delivery.open(session.slot, form: connection.version)
         clients[id] = connection
         metrics.connections += 1
         return connection
@@ -168,17 +155,15 @@ package final class RESPEdge: @unchecked Sendable {
     /// Removes a connection that has ended, whichever side ended it.
     func remove(_ connection: RESPConnection) {
         guard clients.removeValue(forKey: connection.id) != nil else { return }
-        let slot = Int(connection.session.slot)
-        sessions[slot] = nil
-        lanes[slot].node = FrameTree.root
-        lanes[slot].state &= Lane.dirty
+        sessions[Int(connection.session.slot)] = nil
+        delivery.close(connection.session.slot)
         broker.closeSession(connection.session)
         calledBroker()
         node.clientLeft()
         metrics.connections -= 1
         waitingForReplicas.removeAll { $0 === connection }
         paused.removeAll { $0 === connection }
-        if connection.isMonitor { leaveMonitors(connection) }
+        if connection.client.has(.monitor) { leaveMonitors(connection) }
     }
 
     /// Returns the connection of a session. Nil if the session has ended or does not belong to the shim.
@@ -209,7 +194,7 @@ package final class RESPEdge: @unchecked Sendable {
         self.wall = wall
         if let pause, pause.until <= now { pauseChanged(nil) }
         for connection in waitingForReplicas { connection.checkReplicas() }
-        if case .tick(let step) = awaitingTick.popFirst()?.waiting { step() }
+        if case .tick(let step) = awaitingTick.popFirst()?.pipeline.awaited { step() }
         if !leaving.isEmpty { letGo() }
         if tracking.keyCount > 0 { trimTracking() }
         if now >= nextSweep {
@@ -227,9 +212,21 @@ package final class RESPEdge: @unchecked Sendable {
         readClocks()
         users.apply(changes, revision: revision)
         // Nearly all clients keep their users.
-        let others = clients.values.filter { users[$0.user.name] !== $0.user }
+        let others = clients.values.filter { users[$0.client.user.name] !== $0.client.user }
         for connection in others.sorted(by: { $0.id < $1.id }) { connection.follow(users) }
         finishInput()
+    }
+
+    // MARK: Commands that may block
+
+    func beginTicket(_ ticket: UInt64, of connection: RESPConnection) {
+        tickets[ticket] = connection
+        metrics.blocked += 1
+    }
+
+    func endTicket(_ ticket: UInt64) {
+        tickets[ticket] = nil
+        metrics.blocked -= 1
     }
 
     // MARK: CLIENT PAUSE
@@ -268,16 +265,12 @@ package final class RESPEdge: @unchecked Sendable {
     /// Called after input of any kind. Its output is sent at the end of the turn.
     func finishInput() {
         while let connection = closing.popLast() { connection.close() }
-        while let connection = awaitingRoom.first, mayBegin(connection.gatheredBytes) {
+        while let connection = awaitingRoom.first, budget.allows(connection.pipeline.neededRoom) {
             awaitingRoom.removeFirst()
             connection.roomCame()
         }
-        if !dirty.isEmpty { loop.needsFlush() }
+        if delivery.hasOutput { loop.needsFlush() }
     }
-
-    /// Returns true if a unit of this size may be sent, from any connection. It always may if nothing else is in
-    /// flight.
-    func mayBegin(_ bytes: Int) -> Bool { bytesUnderWay == 0 || bytesUnderWay + bytes <= mostBytesUnderWay }
 
     func awaitRoom(_ connection: RESPConnection) { awaitingRoom.append(connection) }
 
@@ -287,35 +280,10 @@ package final class RESPEdge: @unchecked Sendable {
 
     // MARK: Output
 
-    /// Notes that the connection has output for the end of the turn.
-    @inline(__always)
-    func mark(_ slot: UInt32) {
-        guard lanes[Int(slot)].state & Lane.dirty == 0 else { return }
-        lanes[Int(slot)].state |= Lane.dirty
-        dirty.append(slot)
-    }
-
-    func setLane(_ slot: UInt32, _ flag: UInt8, _ isSet: Bool) {
-        if isSet { lanes[Int(slot)].state |= flag } else { lanes[Int(slot)].state &= ~flag }
-    }
-
-    /// Returns the connection's list of messages and empties it.
-    func take(_ slot: UInt32) -> FrameTree.Node {
-        defer { lanes[Int(slot)].node = FrameTree.root }
-        return lanes[Int(slot)].node
-    }
-
     /// Called at the end of a turn if `RESPLoop.needsFlush` was called.
     package func flush() {
-        var index = 0
-        while index < dirty.count {
-            let slot = dirty[index]
-            index += 1
-            lanes[Int(slot)].state &= ~Lane.dirty
-            sessions[Int(slot)]?.flush()
-        }
-        dirty.removeAll(keepingCapacity: true)
-        tree.reset()
+        while let slot = delivery.nextToFlush() { sessions[Int(slot)]?.flush() }
+        delivery.endTurn()
         finishInput()
     }
 
@@ -360,7 +328,7 @@ package final class RESPEdge: @unchecked Sendable {
     func masterChanged(from old: RESPTopology.Node, to new: RESPTopology.Node) {
         readClocks()
         let text = "\(settings.masterName) \(old.host) \(old.port) \(new.host) \(new.port)"
-        for connection in orderedClients where connection.listener.face == .sentinel {
+        for connection in orderedClients where connection.face.kind == .sentinel {
             connection.deliverLocally(channel: Array("+switch-master".utf8), payload: Array(text.utf8))
         }
         finishInput()
@@ -385,7 +353,7 @@ package final class RESPEdge: @unchecked Sendable {
         readClocks()
         var told = 0
         while told < count, let connection = staying.popLast() {
-            guard connection.phase == .open else { continue }
+            guard connection.isOpen else { continue }
             connection.beginLeaving()
             leaving.append(connection)
             told += 1

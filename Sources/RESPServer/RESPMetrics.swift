@@ -87,6 +87,20 @@ package struct RESPMetrics: Sendable {
     /// Names of the commands, in the order of `commands`.
     package static var commandNames: [String] { ServerTable.all.commands.map(\.name) }
 
+    /// Counts a command that has run. `reply` begins with its reply.
+    @inline(__always)
+    mutating func count(_ row: Int, microseconds: UInt64, reply: some Collection<UInt8>) {
+        let isFailed = reply.first == UInt8(ascii: "-")
+        commands[row].called(microseconds: microseconds, failed: isFailed)
+        if isFailed { countError(reply) }
+    }
+
+    /// Scripts can make up codes, so their number is bounded.
+    mutating func countError(_ reply: some Collection<UInt8>) {
+        let code = String(decoding: reply.dropFirst().prefix { $0 != 32 && $0 != 13 }.prefix(32), as: UTF8.self)
+        if errors[code] != nil || errors.count < 128 { errors[code, default: 0] += 1 }
+    }
+
     /// Resets what CONFIG RESETSTAT resets.
     mutating func reset() {
         connectionsTotal = 0

@@ -19,9 +19,8 @@ package final class RESPNode: Sendable {
         var slowlogID: UInt64 = 0
         var users: UserTable
         var accessLog = AccessLog()
-        var channels: [[UInt8]: Int] = [:]
-        var shardChannels: [[UInt8]: Int] = [:]
-        var patterns: [[UInt8]: Int] = [:]
+        /// The number of subscribers of each name, by `Subscriptions.Kind`.
+        var subscribers: [[[UInt8]: Int]] = [[:], [:], [:]]
         var statisticsReset: Timestamp
         var monitors = 0
     }
@@ -271,59 +270,27 @@ package final class RESPNode: Sendable {
 
     // MARK: Subscriptions of this node
 
-    func subscribed(_ kind: ChannelKind, _ name: [UInt8]) {
-        state.withLock { state in
-            if kind == .channel {
-                state.channels[name, default: 0] += 1
-            } else {
-                state.shardChannels[name, default: 0] += 1
-            }
-        }
+    func subscribed(_ kind: Subscriptions.Kind, _ name: [UInt8]) {
+        state.withLock { $0.subscribers[kind.rawValue][name, default: 0] += 1 }
     }
 
-    func unsubscribed(_ kind: ChannelKind, _ name: [UInt8]) {
+    func unsubscribed(_ kind: Subscriptions.Kind, _ name: [UInt8]) {
         state.withLock { state in
-            if kind == .channel {
-                RESPNode.decrease(&state.channels, name)
-            } else {
-                RESPNode.decrease(&state.shardChannels, name)
-            }
+            guard let count = state.subscribers[kind.rawValue][name] else { return }
+            state.subscribers[kind.rawValue][name] = count > 1 ? count - 1 : nil
         }
-    }
-
-    func subscribedPattern(_ pattern: [UInt8]) { state.withLock { $0.patterns[pattern, default: 0] += 1 } }
-    func unsubscribedPattern(_ pattern: [UInt8]) { state.withLock { RESPNode.decrease(&$0.patterns, pattern) } }
-
-    private static func decrease(_ counts: inout [[UInt8]: Int], _ name: [UInt8]) {
-        guard let count = counts[name] else { return }
-        counts[name] = count > 1 ? count - 1 : nil
     }
 
     /// Names with at least one subscriber on this node, in byte order.
     func names(_ kind: ChannelKind, matching pattern: Glob?) -> [[UInt8]] {
-        let all = state.withLock { kind == .channel ? $0.channels : $0.shardChannels }
+        let all = state.withLock { $0.subscribers[Subscriptions.Kind(kind).rawValue] }
         return all.keys.filter { pattern?.matches($0) ?? true }.sorted { $0.lexicographicallyPrecedes($1) }
     }
 
     func count(_ kind: ChannelKind, _ name: [UInt8]) -> Int {
-        state.withLock { (kind == .channel ? $0.channels[name] : $0.shardChannels[name]) ?? 0 }
+        state.withLock { $0.subscribers[Subscriptions.Kind(kind).rawValue][name] ?? 0 }
     }
 
-    struct SubscriptionCounts {
-        var channels: Int
-        var shardChannels: Int
-        var patterns: Int
-        var clients: Int
-    }
-
-    var subscriptionCounts: SubscriptionCounts {
-        state.withLock {
-            SubscriptionCounts(
-                channels: $0.channels.count,
-                shardChannels: $0.shardChannels.count,
-                patterns: $0.patterns.count,
-                clients: $0.clients
-            )
-        }
-    }
+    /// The number of different names with a subscriber on this node.
+    func nameCount(_ kind: Subscriptions.Kind) -> Int { state.withLock { $0.subscribers[kind.rawValue].count } }
 }

@@ -26,7 +26,8 @@ extension RESPEdge {
 extension RESPConnection {
     func note(_ refusal: RESPRefusal, _ reason: @autoclosure () -> String) {
         shard.note(refusal) {
-            "\(address)\(isAuthenticated ? ", user " + RESPConnection.shown(user.name) : ""): \(reason())"
+            let user = client.isAuthenticated ? ", user " + RESPConnection.shown(client.user.name) : ""
+            return "\(client.address)\(user): \(reason())"
         }
     }
 

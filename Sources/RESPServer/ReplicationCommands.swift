@@ -12,35 +12,7 @@ import RESP
 ///
 /// Programs such as nchan connect to every replica that a master names, and fail if it calls itself a master, too. So
 /// a master only names addresses that say the same: those of replica faces, and only the master that these name.
-extension RESPConnection {
-    /// The master of this node, as clients of this face see it, and its port. Nil if this node is a master.
-    var masterHere: (node: RESPTopology.Node, port: Int)? {
-        guard let topology = shard.node.topology else { return nil }
-        switch listener.face {
-        case .cluster: return topology.node(topology.master(of: topology.me)).map { ($0, $0.clusterPort) }
-        case .replica:
-            // While nobody owns the keys, this is still no master.
-            guard var master = shard.node.lastMaster else { return nil }
-            if topology.master == nil { master.isAlive = false }
-            return (master, master.port)
-        case .standalone, .sentinel: return nil
-        }
-    }
-
-    /// True if clients of this face must not write here. Scripts run, but the writes in them are refused.
-    var isReadOnlyHere: Bool { listener.face == .replica }
-
-    static let readOnly = "READONLY You can't write against a read only replica."
-
-    /// Returns why this face, or the cluster's feature level, does not allow the command.
-    func refusalHere(_ row: Int, _ base: UnsafeRawBufferPointer, _ ranges: [Range<Int>]) -> String? {
-        if table.rows[row].flags.contains(.write), isReadOnlyHere {
-            return RESPConnection.readOnly
-        }
-        guard table.rows[row].traits.contains(.leveled) else { return nil }
-        return table.commands[row].refusal(arguments(base, ranges), clusterLevel: shard.broker.featureLevel)
-    }
-
+extension CommandContext {
     /// The replicas that clients of this face can connect to, with their positions in the log if those are known.
     private var replicasHere: [(node: RESPTopology.Node, port: Int, known: RESPReplication.Replica?)] {
         guard let topology = shard.node.topology else { return [] }
@@ -48,7 +20,7 @@ extension RESPConnection {
         func described(_ node: RESPTopology.Node, _ port: Int) -> (RESPTopology.Node, Int, RESPReplication.Replica?) {
             (node, port, known.first { $0.id == node.id })
         }
-        if listener.face == .cluster {
+        if face.kind == .cluster {
             return topology.replicas(of: topology.me).map {
                 described(topology.nodes[$0], topology.nodes[$0].clusterPort)
             }
@@ -64,7 +36,7 @@ extension RESPConnection {
     }
 
     func role() {
-        if listener.face == .sentinel {
+        if face.kind == .sentinel {
             reply.array(2)
             reply.bulk("sentinel")
             reply.array(1)
@@ -72,7 +44,7 @@ extension RESPConnection {
             return
         }
         let offset = shard.node.replication.offset
-        if let master = masterHere {
+        if let master = face.master {
             reply.array(5)
             reply.bulk("slave")
             reply.bulk(master.node.host)
@@ -98,7 +70,7 @@ extension RESPConnection {
     var replicationRows: [(String, String)] {
         let offset = String(shard.node.replication.offset)
         var rows: [(String, String)]
-        if let master = masterHere {
+        if let master = face.master {
             rows = [
                 ("role", "slave"), ("master_host", master.node.host), ("master_port", String(master.port)),
                 ("master_link_status", master.node.isAlive ? "up" : "down"), ("master_sync_in_progress", "0"),
@@ -109,7 +81,7 @@ extension RESPConnection {
             let replicas = replicasHere
             // Monitoring programs watch this number. On the standalone face it counts the copies on other nodes,
             // whether or not they have an address that is a replica's.
-            let count = listener.face == .cluster ? replicas.count : shard.node.topology?.otherCopies.count ?? 0
+            let count = face.kind == .cluster ? replicas.count : shard.node.topology?.otherCopies.count ?? 0
             rows = [("role", "master"), ("connected_slaves", String(count))]
             for (index, replica) in replicas.enumerated() {
                 var text = "ip=\(replica.node.host),port=\(replica.port)"

@@ -3,7 +3,7 @@ import RESP
 
 /// SAVE, BGSAVE, BGREWRITEAOF and LASTSAVE. A save makes snapshots of this node's copies of the keys, after which the
 /// log before them is no longer needed. There is no difference between Redis's two kinds of files here.
-extension RESPConnection {
+extension CommandContext {
     func save() { save(waitsForEnd: true) { $0.reply.ok() } }
 
     func backgroundSave(_ arguments: [[UInt8]]) {
@@ -19,12 +19,11 @@ extension RESPConnection {
 
     func lastSave() { reply.integer(shard.node.actions.persistence().lastSave / 1000) }
 
-    private func save(waitsForEnd: Bool, _ answer: @escaping (RESPConnection) -> Void) {
+    private func save(waitsForEnd: Bool, _ answer: @escaping (CommandContext) -> Void) {
         guard shard.node.actions.persistence().savingFor == nil else {
             return fail("ERR Background save already in progress")
         }
-        waiting = .shards
-        shard.node.save(from: shard, waitsForEnd: waitsForEnd) { outcome in
+        saveKeys(waitsForEnd: waitsForEnd) { outcome in
             switch outcome {
             case .done: answer(self)
             case .failed: self.fail("ERR the keys could not be saved: see the node's log")

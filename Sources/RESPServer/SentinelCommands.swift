@@ -2,7 +2,7 @@ import Primitives
 import RESP
 
 /// The subcommands of SENTINEL. This node knows one service, whose master is the owner of the first key partition.
-extension RESPConnection {
+extension CommandContext {
     func sentinel(_ arguments: [[UInt8]]) {
         let name = word(arguments[1])
         let counts: [String: ClosedRange<Int>] = [
@@ -19,7 +19,7 @@ extension RESPConnection {
         guard allowed.contains(arguments.count) else {
             return fail("ERR wrong number of arguments for 'sentinel|\(name)' command")
         }
-        if name == "help" { return help("SENTINEL", RESPConnection.sentinelHelp) }
+        if name == "help" { return help("SENTINEL", CommandContext.sentinelHelp) }
         guard let topology = shard.node.topology else { return fail("ERR the cluster's members are not known yet") }
         if arguments.count == 3, !arguments[2].elementsEqual(settings.masterName.utf8) {
             return name.hasPrefix("get-") ? reply.nullArray() : fail("ERR No such master with that name")

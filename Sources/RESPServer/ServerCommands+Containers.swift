@@ -98,7 +98,7 @@ extension ServerCommands {
                     ),
                 ],
                 traits: [.onSentinel]
-            ) { $0.acl($1) },
+            ) { $0.context.acl($1) },
             ServerCommand(
                 "client",
                 group: .connection,
@@ -232,7 +232,7 @@ extension ServerCommands {
                     ),
                 ],
                 traits: [.onSentinel, .neverPaused]
-            ) { $0.client($1) },
+            ) { $0.clientCommand($1) },
             ServerCommand(
                 "cluster",
                 group: .cluster,
@@ -328,7 +328,7 @@ extension ServerCommands {
                         summary: "Get array of Cluster slot to node mappings"
                     ),
                 ]
-            ) { $0.cluster($1) },
+            ) { $0.context.cluster($1) },
             ServerCommand(
                 "command",
                 group: .server,
@@ -393,7 +393,7 @@ extension ServerCommands {
                     ),
                 ],
                 traits: [.onSentinel]
-            ) { $0.command($1) },
+            ) { $0.context.command($1) },
             ServerCommand(
                 "config",
                 group: .server,
@@ -433,7 +433,7 @@ extension ServerCommands {
                     ),
                 ],
                 traits: [.onSentinel]
-            ) { $0.config($1) },
+            ) { $0.context.config($1) },
             ServerCommand(
                 "latency",
                 group: .server,
@@ -475,7 +475,7 @@ extension ServerCommands {
                         summary: "Reset latency data for one or more events."
                     ),
                 ]
-            ) { $0.latency($1) },
+            ) { $0.context.latency($1) },
             ServerCommand(
                 "memory",
                 group: .server,
@@ -513,7 +513,7 @@ extension ServerCommands {
                         summary: "Show memory usage details"
                     ),
                 ]
-            ) { $0.memory($1) },
+            ) { $0.context.memory($1) },
             ServerCommand(
                 "module",
                 group: .server,
@@ -531,7 +531,7 @@ extension ServerCommands {
                         summary: "List all modules loaded by the server"
                     ),
                 ]
-            ) { $0.modules($1) },
+            ) { $0.context.modules($1) },
             ServerCommand(
                 "pubsub",
                 group: .pubsub,
@@ -577,7 +577,7 @@ extension ServerCommands {
                     ),
                 ],
                 traits: [.onSentinel]
-            ) { $0.pubsub($1) },
+            ) { $0.context.pubsub($1) },
             ServerCommand(
                 "slowlog",
                 group: .server,
@@ -611,7 +611,7 @@ extension ServerCommands {
                         summary: "Clear all entries from the slow log"
                     ),
                 ]
-            ) { $0.slowlog($1) },
+            ) { $0.context.slowlog($1) },
         ]
     }
 
@@ -626,6 +626,6 @@ extension ServerCommands {
             categories: [.read, .slow],
             summary: "A container for Sentinel commands.",
             traits: [.onSentinel]
-        ) { $0.sentinel($1) }
+        ) { $0.context.sentinel($1) }
     }
 }

@@ -3,11 +3,11 @@ import Primitives
 import RESP
 
 /// SLOWLOG, LATENCY and MEMORY.
-extension RESPConnection {
+extension CommandContext {
     // MARK: SLOWLOG
 
     func slowlog(_ arguments: [[UInt8]]) {
-        switch lastSubcommand {
+        switch subcommand {
         case "len": reply.integer(shard.node.slowlog.count)
         case "reset":
             shard.node.resetSlowlog()
@@ -53,7 +53,7 @@ extension RESPConnection {
     /// There is no latency monitor, so the lists are always empty. Latencies are in `INFO latencystats` and the
     /// metrics.
     func latency(_ arguments: [[UInt8]]) {
-        switch lastSubcommand {
+        switch subcommand {
         case "latest", "history": reply.array(0)
         case "reset": reply.integer(0)
         case "doctor":
@@ -76,12 +76,12 @@ extension RESPConnection {
     // MARK: MEMORY, except for USAGE, which key partitions answer
 
     func modules(_ arguments: [[UInt8]]) {
-        guard lastSubcommand == "list" else { return help("MODULE", ["LIST", "    Return a list without modules."]) }
+        guard subcommand == "list" else { return help("MODULE", ["LIST", "    Return a list without modules."]) }
         reply.array(0)
     }
 
     func memory(_ arguments: [[UInt8]]) {
-        switch lastSubcommand {
+        switch subcommand {
         // What Redis answers without jemalloc.
         case "malloc-stats": reply.bulk("Stats not supported for the current allocator")
         case "doctor":
@@ -111,6 +111,4 @@ extension RESPConnection {
             )
         }
     }
-
-    func word(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8.self).lowercased() }
 }

@@ -70,7 +70,7 @@ enum ServerCommands {
                 arity: 1,
                 flags: [.admin, .noscript, .noAsyncLoading],
                 summary: "Asynchronously rewrite the append-only file."
-            ) { connection, _ in connection.backgroundRewrite() },
+            ) { connection, _ in connection.context.backgroundRewrite() },
             ServerCommand(
                 "bgsave",
                 group: .server,
@@ -78,7 +78,7 @@ enum ServerCommands {
                 arity: -1,
                 flags: [.admin, .noscript, .noAsyncLoading],
                 summary: "Asynchronously save the dataset to disk."
-            ) { $0.backgroundSave($1) },
+            ) { $0.context.backgroundSave($1) },
             ServerCommand(
                 "discard",
                 group: .transactions,
@@ -125,7 +125,7 @@ enum ServerCommands {
                 tips: "nondeterministic_output request_policy:all_shards response_policy:special",
                 summary: "Get information and statistics about the server.",
                 traits: [.onSentinel]
-            ) { $0.info($1) },
+            ) { $0.context.info($1) },
             ServerCommand(
                 "lastsave",
                 group: .server,
@@ -135,7 +135,7 @@ enum ServerCommands {
                 categories: [.admin, .fast, .dangerous],
                 tips: "nondeterministic_output",
                 summary: "Get the UNIX time stamp of the last successful save to disk."
-            ) { connection, _ in connection.lastSave() },
+            ) { connection, _ in connection.context.lastSave() },
             ServerCommand(
                 "lolwut",
                 group: .server,
@@ -179,7 +179,7 @@ enum ServerCommands {
                 flags: [.pubsub, .noscript, .loading, .stale],
                 summary: "Listen for messages published to channels matching the given patterns.",
                 traits: [.onSentinel, .subscriber]
-            ) { $0.subscribePatterns($1) },
+            ) { $0.subscribe($1, .pattern) },
             ServerCommand(
                 "publish",
                 group: .pubsub,
@@ -188,7 +188,7 @@ enum ServerCommands {
                 flags: [.pubsub, .loading, .stale, .fast],
                 summary: "Post a message to a channel.",
                 traits: [.onSentinel, .publish]
-            ) { $0.publish($1) },
+            ) { $0.publishInTransaction($1, .channel) },
             ServerCommand(
                 "punsubscribe",
                 group: .pubsub,
@@ -197,7 +197,7 @@ enum ServerCommands {
                 flags: [.pubsub, .noscript, .loading, .stale],
                 summary: "Stop listening for messages posted to channels matching the given patterns.",
                 traits: [.onSentinel, .subscriber]
-            ) { $0.unsubscribePatterns($1) },
+            ) { $0.unsubscribe($1, .pattern) },
             ServerCommand(
                 "quit",
                 group: .connection,
@@ -251,7 +251,7 @@ enum ServerCommands {
                 categories: [.admin, .fast, .dangerous],
                 summary: "Return the role of the instance in the context of replication.",
                 traits: [.onSentinel]
-            ) { connection, _ in connection.role() },
+            ) { connection, _ in connection.context.role() },
             ServerCommand(
                 "save",
                 group: .server,
@@ -259,7 +259,7 @@ enum ServerCommands {
                 arity: 1,
                 flags: [.admin, .noscript, .noAsyncLoading, .noMulti],
                 summary: "Synchronously save the dataset to disk."
-            ) { connection, _ in connection.save() },
+            ) { connection, _ in connection.context.save() },
             ServerCommand(
                 "sync",
                 group: .server,
@@ -285,7 +285,7 @@ enum ServerCommands {
                 keys: [.key([.notKey])],
                 summary: "Post a message to a shard channel.",
                 traits: [.onSentinel, .publish, .sharded]
-            ) { $0.publishSharded($1) },
+            ) { $0.publishInTransaction($1, .shard) },
             ServerCommand(
                 "ssubscribe",
                 group: .pubsub,

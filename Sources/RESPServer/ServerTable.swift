@@ -8,6 +8,8 @@ final class ServerTable: Sendable {
         let flags: Command.Flags
         let use: RESPMetrics.Use
         private(set) var traits: Traits
+        /// True if the argument after the name is always the only key.
+        let hasOneKey: Bool
 
         /// Returns true if the command takes this number of arguments. The name counts as one.
         func accepts(argumentCount count: Int) -> Bool { arity >= 0 ? count == arity : count >= -arity }
@@ -172,6 +174,13 @@ extension ServerTable.Row {
             case .connection, .server, .cluster, .sentinel, .scripting: .other
             default: .cache
             }
+        if command.keys.count == 1, abs(command.arity) > 1, case .index(1) = command.keys[0].begin,
+            case .range(last: 0, _, _) = command.keys[0].find
+        {
+            hasOneKey = true
+        } else {
+            hasOneKey = false
+        }
         traits = own?.traits ?? .keys
         if !command.subcommands.isEmpty { traits.insert(.container) }
         if own == nil, command.keys.isEmpty, command.subcommands.isEmpty,

@@ -1,7 +1,20 @@
 import DequeModule
+import Primitives
+import RESP
 
-/// A connection's `CLIENT TRACKING`.
+/// A connection's `CLIENT TRACKING`, with the errors of Redis 7.0.
 struct Tracking {
+    /// What the client has asked for.
+    struct Options {
+        var choice = Choice.all
+        /// Nil unless the client hears of all changes of keys with these prefixes (BCAST).
+        var prefixes: [[UInt8]]?
+        /// The client does not want to hear of its own changes.
+        var isNoLoop = false
+        /// The client that gets the notices; nil: this one.
+        var redirection: Redirection?
+    }
+
     /// Which reads the client wants to cache.
     enum Choice {
         case all
@@ -11,54 +24,175 @@ struct Tracking {
         case optOut
     }
 
-    var choice = Choice.all
-    /// Sorted. Nil unless the client hears of all changes of keys with these prefixes (BCAST).
-    var prefixes: [[UInt8]]?
-    /// The client does not want to hear of its own changes.
-    var isNoLoop = false
-    /// The client that gets the notices; nil: this one.
-    var redirection: Redirection?
-    /// The client that notices were redirected to is gone.
-    var isRedirectionBroken = false
-    /// The keys of the last command that reads and may block.
-    var awaited: [[UInt8]] = []
-    /// CLIENT CACHING was sent for the next command.
-    var hasChosen = false
-
     struct Redirection {
         var client: UInt64
         var shard: RESPEdge
     }
 
+    /// The number of prefixes of one client. Each new one is compared with all others.
+    private static let prefixesMax = 1000
+
+    /// Nil while tracking is off. The prefixes are sorted.
+    private(set) var options: Options?
+    /// The client that notices were redirected to is gone.
+    private(set) var isRedirectionBroken = false
+    /// CLIENT CACHING was sent for the next command.
+    private(set) var hasChosen = false
+    /// The keys of the last command that reads and may block.
+    private var awaited: [[UInt8]] = []
+    private var held = HeldInvalidations()
+
+    var isOn: Bool { options != nil }
+    /// The client that gets the notices: 0 for this one, or -1 without tracking.
+    var redirectedClient: Int64 { options.map { Int64(bitPattern: $0.redirection?.client ?? 0) } ?? -1 }
+
+    /// The words of CLIENT TRACKINGINFO.
+    var flags: [String] {
+        guard let options else { return ["off"] }
+        var flags = ["on"]
+        if options.prefixes != nil { flags.append("bcast") }
+        switch options.choice {
+        case .all: break
+        case .optIn: flags += hasChosen ? ["optin", "caching-yes"] : ["optin"]
+        case .optOut: flags += hasChosen ? ["optout", "caching-no"] : ["optout"]
+        }
+        if options.isNoLoop { flags.append("noloop") }
+        if isRedirectionBroken { flags.append("broken_redirect") }
+        return flags
+    }
+
+    // MARK: Turning it on and off
+
+    /// Returns why the client cannot change to these options. `isBoth` is true if it has said OPTIN and OPTOUT.
+    func refusal(of wanted: Options, isBoth: Bool) -> String? {
+        if let options, (options.prefixes == nil) != (wanted.prefixes == nil) {
+            return "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then "
+                + "re-enabling it with a different mode."
+        }
+        if wanted.prefixes != nil, wanted.choice != .all {
+            return "ERR OPTIN and OPTOUT are not compatible with BCAST"
+        }
+        if isBoth { return "ERR You can't specify both OPTIN mode and OPTOUT mode" }
+        if let options, options.choice != .all, wanted.choice != .all, options.choice != wanted.choice {
+            return "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then "
+                + "re-enabling it with a different mode."
+        }
+        return prefixError(wanted.prefixes ?? [])
+    }
+
+    /// A client would get several notices of a change if its prefixes overlapped.
+    private func prefixError(_ prefixes: [[UInt8]]) -> String? {
+        let known = options?.prefixes ?? []
+        guard known.count + prefixes.count <= Tracking.prefixesMax else {
+            return "ERR too many prefixes: at most \(Tracking.prefixesMax)"
+        }
+        for (index, prefix) in prefixes.enumerated() {
+            let others = known.map { ($0, "an existing") } + prefixes[(index + 1)...].map { ($0, "another provided") }
+            for (other, kind) in others where zip(prefix, other).allSatisfy({ $0 == $1 }) {
+                return "ERR Prefix '\(String(decoding: prefix, as: UTF8.self))' overlaps with \(kind) prefix "
+                    + "'\(String(decoding: other, as: UTF8.self))'. Prefixes for a single client must not overlap."
+            }
+        }
+        return nil
+    }
+
+    /// The client keeps the prefixes that it has.
+    mutating func turnOn(_ wanted: Options) {
+        var wanted = wanted
+        if let prefixes = wanted.prefixes {
+            // BCAST alone means every key.
+            let all = Set(prefixes.isEmpty ? [[]] : prefixes).union(options?.prefixes ?? [])
+            wanted.prefixes = all.sorted { $0.lexicographicallyPrecedes($1) }
+        }
+        options = wanted
+        (isRedirectionBroken, hasChosen, awaited) = (false, false, [])
+    }
+
+    mutating func turnOff() { self = Tracking() }
+
+    /// Notes that the client that gets the notices is gone, and returns its id. Nil if there is no redirection.
+    mutating func breakRedirection() -> UInt64? {
+        guard let client = options?.redirection?.client else { return nil }
+        isRedirectionBroken = true
+        return client
+    }
+
+    // MARK: Reads
+
+    /// CLIENT CACHING, with its argument in lower case. Returns an error if it does not suit the mode.
+    mutating func choose(_ word: String) -> String? {
+        guard let options else {
+            return
+                "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode "
+                + "enabled"
+        }
+        switch word {
+        case "yes" where options.choice != .optIn:
+            return "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode."
+        case "no" where options.choice != .optOut:
+            return "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode."
+        case "yes", "no":
+            hasChosen = true
+            return nil
+        default: return "ERR syntax error"
+        }
+    }
+
+    mutating func forgetChoice() { hasChosen = false }
+
     /// True if the keys of the next command have to be remembered.
     var wantsReads: Bool {
-        guard prefixes == nil else { return false }
-        return switch choice {
+        guard let options, options.prefixes == nil else { return false }
+        return switch options.choice {
         case .all: true
         case .optIn: hasChosen
         case .optOut: !hasChosen
         }
     }
 
-    /// The words of CLIENT TRACKINGINFO.
-    var flags: [String] {
-        var flags = ["on"]
-        if prefixes != nil { flags.append("bcast") }
-        switch choice {
-        case .all: break
-        case .optIn: flags += hasChosen ? ["optin", "caching-yes"] : ["optin"]
-        case .optOut: flags += hasChosen ? ["optout", "caching-no"] : ["optout"]
-        }
-        if isNoLoop { flags.append("noloop") }
-        if isRedirectionBroken { flags.append("broken_redirect") }
-        return flags
+    /// Notes the keys of a read that may block.
+    mutating func awaitKeys(_ keys: [[UInt8]]) { awaited = keys }
+
+    mutating func takeAwaitedKeys() -> [[UInt8]] {
+        defer { awaited = [] }
+        return awaited
     }
+
+    // MARK: Invalidations
+
+    var holdsInvalidations: Bool { !held.isEmpty }
+
+    /// Keeps an invalidation until the unit with this request is answered.
+    mutating func hold(_ invalidation: Invalidation, behind unit: UInt64) { held.add(invalidation, behind: unit) }
+
+    /// Returns the oldest invalidation that may be written when all units up to this request are answered.
+    mutating func nextInvalidation(answered unit: UInt64) -> Invalidation? { held.next(answered: unit) }
 }
 
 /// What a client has to drop from its cache.
 enum Invalidation: Equatable, Sendable {
     case keys([[UInt8]])
     case everything
+
+    /// In RESP2, it is a message of a channel.
+    func encoded(isRESP3: Bool) -> [UInt8] {
+        var writer = RESPWriter(version: isRESP3 ? 3 : 2)
+        if isRESP3 {
+            writer.push(2)
+            writer.bulk("invalidate")
+        } else {
+            writer.array(3)
+            writer.bulk("message")
+            writer.bulk("__redis__:invalidate")
+        }
+        switch self {
+        case .keys(let keys):
+            writer.array(keys.count)
+            for key in keys { writer.bulk(key) }
+        case .everything: writer.null()
+        }
+        return writer.bytes
+    }
 }
 
 /// Invalidations that have to follow replies which are not written yet.

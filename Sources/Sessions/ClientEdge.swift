@@ -1,5 +1,6 @@
 import Access
 import ClientProtocol
+import FanOut
 import Hubs
 import Primitives
 import Rooms
@@ -68,7 +69,7 @@ package final class ClientEdge {
     private var due: [TimerWheel.Entry] = []
 
     // Outbound.
-    var delivery: Delivery
+    var delivery: Delivery<OutboundFrame>
     var rooms = RoomTable()
     /// Shared by all connections, since no message refers to an earlier one. Nil if no namespace uses compression.
     let deflater: MessageDeflater?
@@ -101,7 +102,7 @@ package final class ClientEdge {
         wall = loop.wall
         wheel = TimerWheel(now: loop.now)
         lastTick = loop.now
-        delivery = Delivery(maxBytes: configuration.queueBytes, maxMessages: configuration.writeMessages)
+        delivery = Delivery(maxBytes: configuration.queueBytes, maxFrames: configuration.writeMessages)
         deflater = namespaces.deflates ? MessageDeflater() : nil
         inflater = namespaces.deflates ? MessageInflater() : nil
         messageIDs = MessageIDs(node: configuration.node, shard: configuration.shard, start: loop.wall)
@@ -171,7 +172,7 @@ package final class ClientEdge {
     func begin(_ session: ClientSession) {
         while sessions.count <= Int(session.id.slot) { sessions.append(nil) }
         sessions[Int(session.id.slot)] = session
-        delivery.open(session.id.slot, as: session.form)
+        delivery.open(session.id.slot, form: session.form.rawValue)
         metrics.activeSessions += 1
         metrics.sessionsTotal += 1
     }
@@ -301,7 +302,7 @@ package final class ClientEdge {
     /// Called after any input. Schedules its output for the end of the turn.
     func finishInput() {
         while let (session, disconnect) = closing.popLast() { session.close(disconnect, waitsForPeer: false) }
-        if !delivery.dirty.isEmpty { loop.needsFlush() }
+        if delivery.hasOutput { loop.needsFlush() }
     }
 
     func closeLater(_ session: ClientSession, _ disconnect: Disconnect) { closing.append((session, disconnect)) }
@@ -310,15 +311,11 @@ package final class ClientEdge {
     func resume(_ session: ClientSession) { resumable.append(session) }
 
     package func endTurn() {
-        var index = 0
         // A flush can cause more output: the paused rooms of a slow client catch up, or a broken client leaves its
         // rooms.
-        while index < delivery.dirty.count {
-            let slot = delivery.dirty[index]
-            index += 1
-            delivery.clearDirty(slot)
-            let node = delivery.take(slot)
-            sessions[Int(slot)]?.flush(node)
+        while let slot = delivery.nextToFlush() {
+            let list = delivery.take(slot)
+            sessions[Int(slot)]?.flush(list)
         }
         delivery.endTurn()
         lastDelivered = nil
@@ -444,7 +441,7 @@ package final class ClientEdge {
             return
         }
         var encoded = encode(publication, room, record)
-        var served = delivery.spread(subscribers, &encoded)
+        var served = delivery.spread(to: subscribers) { encoded.frame(as: PublicationForm(rawValue: $0)) }
         if !delivery.congested.isEmpty {
             // Iterates over a copy, because full queues pause their rooms, which changes the broker's lists.
             for slot in Array(delivery.congested) {

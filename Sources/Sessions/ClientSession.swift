@@ -1,5 +1,6 @@
 import Access
 import ClientProtocol
+import FanOut
 import Hubs
 import Primitives
 import Rooms
@@ -397,9 +398,9 @@ class ClientSession {
     /// drops. Returns false if the connection has not taken all of it.
     private final func writeEarly() -> Bool {
         guard backlog == nil, !isHeld, isWritable else { return false }
-        let node = edge.delivery.take(id.slot)
-        guard node != TurnFrames.root else { return false }
-        writeList(node)
+        let list = edge.delivery.take(id.slot)
+        guard !list.isEmpty else { return false }
+        writeList(list)
         hasUnflushed = false
         edge.metrics.flushes += 1
         stream.flush()
@@ -411,15 +412,13 @@ class ClientSession {
 
     /// Moves this turn's list to the queue, ahead of later frames.
     private final func spill() {
-        let node = edge.delivery.take(id.slot)
-        if node != TurnFrames.root { spill(node) }
+        let list = edge.delivery.take(id.slot)
+        if !list.isEmpty { spill(list) }
     }
 
-    private final func spill(_ node: TurnFrames.Node) {
-        var listed: ContiguousArray<OutboundFrame> = []
-        edge.delivery.collect(node, into: &listed)
+    private final func spill(_ list: FrameList) {
         let queue = openBacklog()
-        for frame in listed {
+        for frame in edge.delivery.frames(of: list) {
             queue.append(frame)
             edge.metrics.queuedBytes += frame.count
         }
@@ -465,12 +464,12 @@ class ClientSession {
     // MARK: Writing
 
     /// Writes this turn's list and the queue, as far as the connection takes them, and flushes once.
-    final func flush(_ node: TurnFrames.Node) {
-        if node != TurnFrames.root {
+    final func flush(_ list: FrameList) {
+        if !list.isEmpty {
             if backlog == nil, !isHeld, isWritable {
-                writeList(node)
+                writeList(list)
             } else {
-                spill(node)
+                spill(list)
             }
         }
         if !isHeld { drain() }
@@ -482,17 +481,15 @@ class ClientSession {
         if !hasEnded { noteWritability() }
     }
 
-    private final func writeList(_ node: TurnFrames.Node) {
-        let bytes = edge.delivery.frames.bytes(of: node)
-        let count = edge.delivery.frames.count(of: node)
+    private final func writeList(_ list: FrameList) {
+        let bytes = edge.delivery.bytes(of: list)
+        let count = edge.delivery.count(of: list)
         edge.metrics.messagesSent &+= UInt64(count)
         // Large frames are not copied into one buffer, unless many connections share it.
-        if count == 1 || bytes <= (edge.delivery.frames.users(of: node) > 1 ? 64 << 10 : ClientSession.joinedBytes) {
-            return write(edge.delivery.joined(node))
+        if count == 1 || bytes <= (edge.delivery.isShared(list) ? 64 << 10 : ClientSession.joinedBytes) {
+            return write(edge.delivery.joined(list))
         }
-        var listed: ContiguousArray<OutboundFrame> = []
-        edge.delivery.collect(node, into: &listed)
-        for frame in listed { write(frame.bytes) }
+        for frame in edge.delivery.frames(of: list) { write(frame.bytes) }
     }
 
     private static let joinedBytes = 16 << 10

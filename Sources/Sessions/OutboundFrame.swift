@@ -1,8 +1,9 @@
+import FanOut
 import Hubs
 import Rooms
 
 /// A complete WebSocket frame that waits to be written. All its recipients share the bytes.
-struct OutboundFrame {
+struct OutboundFrame: SharedFrame {
     /// The order in which waiting frames are sent: replies first, then rooms by priority.
     enum Rank {
         static let reply: UInt8 = 0

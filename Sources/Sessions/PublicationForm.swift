@@ -2,7 +2,7 @@ import ClientProtocol
 
 /// The encoding in which a connection gets publications. Each publication is encoded once per form.
 struct PublicationForm: Equatable {
-    /// Below 8, because it is used as an index into a vector of eight elements.
+    /// Below 8, as `Delivery` demands.
     let rawValue: UInt8
 
     static let json = PublicationForm(rawValue: 0)

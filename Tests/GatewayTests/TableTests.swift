@@ -23,33 +23,6 @@ struct TableTests {
         )
     }
 
-    @Test("recipients of the same frames share one list and one joined buffer")
-    func sharedLists() {
-        var frames = TurnFrames()
-        let first = frames.add(frame("ab"))
-        let second = frames.add(frame("cd"))
-        let a = frames.extend(frames.extend(TurnFrames.root, by: first), by: second)
-        var b = frames.extend(TurnFrames.root, by: first)
-        #expect(frames.users(of: b) == 1)
-        b = frames.extend(b, by: second)
-        // The memo of the first list was used again only while the frame was the last one.
-        #expect(frames.bytes(of: a) == 4 && frames.count(of: a) == 2)
-        #expect(frames.joined(a) == Array("abcd".utf8))
-        #expect(frames.joined(b) == Array("abcd".utf8))
-        frames.reset()
-        #expect(frames.isEmpty)
-    }
-
-    @Test("a broadcast to many lists costs one node")
-    func oneNode() {
-        var frames = TurnFrames()
-        let frame = frames.add(frame("x"))
-        var nodes: Set<TurnFrames.Node> = []
-        for _ in 0..<1000 { nodes.insert(frames.extend(TurnFrames.root, by: frame)) }
-        #expect(nodes.count == 1)
-        #expect(frames.users(of: nodes.first!) == 1000)
-    }
-
     @Test("the queue serves by rank, drops the oldest of the lowest rank, and evicts whole stored rooms")
     func queue() {
         let queue = OutboundQueue()

@@ -17,6 +17,7 @@ struct Floor {
 
         Floor(1, "Primitives", pure: true),
         Floor(1, "Locks", pure: false, "Glibc"),
+        Floor(1, "FanOut", pure: true),
 
         Floor(2, "WebSocket", pure: true),
         Floor(2, "ClientProtocol", pure: true),

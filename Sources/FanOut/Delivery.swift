@@ -1,0 +1,170 @@
+/// What a `Delivery` knows of one connection.
+@usableFromInline struct Lane {
+    @usableFromInline var list = FrameList.empty
+    @usableFromInline var form: UInt8 = 0
+    /// The slot belongs to a connection of this edge.
+    @usableFromInline var isOpen = false
+    /// Frames go through this turn's list. Never true for a closed lane.
+    @usableFromInline var isDirect = false
+    /// The slot is among those to flush.
+    @usableFromInline var isDirty = false
+
+    @inlinable init() {}
+}
+
+/// The output side of an edge: which frames go to which connection in this turn, and which connections have to be
+/// flushed at its end. Connections are named by the slots of their sessions. The tables are flat, so that a message for
+/// a thousand connections touches three arrays and no objects.
+///
+/// What becomes of a frame that a connection cannot take is the edge's business, because the protocols differ in that.
+///
+/// The type is public and inlinable, because only then does the optimizer specialize it for the edges' frames.
+public struct Delivery<Frame: SharedFrame> {
+    @usableFromInline var lanes: ContiguousArray<Lane> = []
+    @usableFromInline var tree = FrameTree<Frame>()
+    @usableFromInline var dirty: ContiguousArray<UInt32> = []
+    /// How many of `dirty` were handed out.
+    @usableFromInline var flushed = 0
+    @usableFromInline var refused: ContiguousArray<UInt32> = []
+    @usableFromInline let maxBytes: Int
+    @usableFromInline let maxFrames: Int
+
+    /// A list takes no frame that would make it exceed these limits, except for its first.
+    @inlinable public init(maxBytes: Int = .max, maxFrames: Int = .max) {
+        self.maxBytes = maxBytes
+        self.maxFrames = maxFrames
+    }
+
+    // MARK: Lanes
+
+    /// Opens the lane of a new connection. `form` names the encoding of its messages, and is below 8.
+    @inlinable public mutating func open(_ slot: UInt32, form: UInt8) {
+        while lanes.count <= Int(slot) { lanes.append(Lane()) }
+        assert(!lanes[Int(slot)].isOpen && lanes[Int(slot)].list.isEmpty, "a slot has one connection at a time")
+        lanes[Int(slot)].isOpen = true
+        lanes[Int(slot)].isDirect = true
+        setForm(slot, form)
+    }
+
+    /// Closes a lane and discards its list.
+    @inlinable public mutating func close(_ slot: UInt32) {
+        guard isOpen(slot) else { return }
+        lanes[Int(slot)].list = .empty
+        lanes[Int(slot)].isOpen = false
+        lanes[Int(slot)].isDirect = false
+    }
+
+    /// Returns true if the slot belongs to a connection of this edge.
+    @inlinable @inline(__always)
+    public func isOpen(_ slot: UInt32) -> Bool { Int(slot) < lanes.count && lanes[Int(slot)].isOpen }
+
+    /// Changes the encoding of a connection's later messages.
+    @inlinable public mutating func setForm(_ slot: UInt32, _ form: UInt8) {
+        precondition(form < 8, "a form is an index into a vector of eight")
+        lanes[Int(slot)].form = form
+    }
+
+    /// A lane that is not direct takes no frames, for example because they have to follow a reply that is not complete.
+    @inlinable public mutating func setDirect(_ slot: UInt32, _ isDirect: Bool) {
+        if isOpen(slot) { lanes[Int(slot)].isDirect = isDirect }
+    }
+
+    // MARK: Frames
+
+    /// Adds a message to the lists of all open lanes among `slots`, and returns how many of them took it. The others
+    /// are in `congested`. `encode` is called at most once for each form.
+    @inlinable @inline(__always)
+    public mutating func spread(to slots: [UInt32], _ encode: (_ form: UInt8) -> Frame) -> Int {
+        if !refused.isEmpty { refused.removeAll(keepingCapacity: true) }
+        // The number of the message's frame in each form, or -1 if it was not needed yet.
+        var frames = SIMD8<Int32>(repeating: -1)
+        var served = 0
+        for slot in slots where Int(slot) < lanes.count {
+            let lane = lanes[Int(slot)]
+            guard lane.isDirect else {
+                if lane.isOpen { refused.append(slot) }
+                continue
+            }
+            let form = Int(lane.form & 7)
+            if frames[form] < 0 { frames[form] = tree.add(encode(lane.form)) }
+            if add(frames[form], to: slot) { served += 1 } else { refused.append(slot) }
+        }
+        return served
+    }
+
+    /// The open lanes that did not take the message of the last `spread`.
+    @inlinable public var congested: ContiguousArray<UInt32> { refused }
+
+    /// Adds a frame to the list of one connection. Returns false if its lane does not take it.
+    @inlinable public mutating func give(_ frame: Frame, to slot: UInt32) -> Bool {
+        Int(slot) < lanes.count && lanes[Int(slot)].isDirect && add(tree.add(frame), to: slot)
+    }
+
+    @inlinable @inline(__always)
+    mutating func add(_ frame: Int32, to slot: UInt32) -> Bool {
+        let old = lanes[Int(slot)].list
+        let new = tree.child(of: old, with: frame)
+        guard old.isEmpty || tree[new].bytes <= maxBytes && Int(tree[new].count) <= maxFrames else { return false }
+        tree.moveUser(from: old, to: new)
+        lanes[Int(slot)].list = new
+        mark(slot)
+        return true
+    }
+
+    // MARK: Lists
+
+    /// The size of a connection's list in bytes.
+    @inlinable public func bytes(for slot: UInt32) -> Int { tree[lanes[Int(slot)].list].bytes }
+
+    /// Returns a connection's list, and gives it an empty one.
+    @inlinable @inline(__always)
+    public mutating func take(_ slot: UInt32) -> FrameList {
+        let list = lanes[Int(slot)].list
+        if !list.isEmpty { lanes[Int(slot)].list = .empty }
+        return list
+    }
+
+    /// The size of a list in bytes.
+    @inlinable public func bytes(of list: FrameList) -> Int { tree[list].bytes }
+    /// The number of frames in a list.
+    @inlinable public func count(of list: FrameList) -> Int { Int(tree[list].count) }
+    /// Returns true if several connections have got exactly this list in this turn.
+    @inlinable public func isShared(_ list: FrameList) -> Bool { tree[list].users > 1 }
+    /// Returns the frames of a list, in order.
+    @inlinable public mutating func frames(of list: FrameList) -> [Frame] { tree.frames(of: list) }
+    /// Returns the bytes of a list as one array, which is made once for all connections with this list.
+    @inlinable public mutating func joined(_ list: FrameList) -> [UInt8] { tree.joined(list) }
+    /// Appends the bytes of a list.
+    @inlinable public mutating func append(_ list: FrameList, to bytes: inout [UInt8]) { tree.append(list, to: &bytes) }
+
+    // MARK: The end of the turn
+
+    /// Notes that a connection has to be flushed at the end of the turn.
+    @inlinable @inline(__always)
+    public mutating func mark(_ slot: UInt32) {
+        guard !lanes[Int(slot)].isDirty else { return }
+        lanes[Int(slot)].isDirty = true
+        dirty.append(slot)
+    }
+
+    /// True if a connection was marked in this turn.
+    @inlinable public var hasOutput: Bool { !dirty.isEmpty }
+
+    /// Returns the next slot to flush. A flush may cause more output, so a slot comes again if it is marked again.
+    @inlinable @inline(__always)
+    public mutating func nextToFlush() -> UInt32? {
+        guard flushed < dirty.count else { return nil }
+        let slot = dirty[flushed]
+        flushed += 1
+        lanes[Int(slot)].isDirty = false
+        return slot
+    }
+
+    /// Forgets the frames of this turn. The lists of all connections must have been taken.
+    @inlinable public mutating func endTurn() {
+        assert(flushed == dirty.count && dirty.allSatisfy { lanes[Int($0)].list.isEmpty }, "a list is left")
+        dirty.removeAll(keepingCapacity: true)
+        flushed = 0
+        tree.reset()
+    }
+}

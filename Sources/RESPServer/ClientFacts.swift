@@ -1,0 +1,113 @@
+import Primitives
+
+/// Who a client is, and what it has said about itself.
+struct ClientFacts {
+    /// What a client can turn on. RESET turns it off again.
+    struct Switches: OptionSet {
+        let rawValue: UInt8
+
+        static let noEvict = Switches(rawValue: 1 << 0)
+        static let noTouch = Switches(rawValue: 1 << 1)
+        static let monitor = Switches(rawValue: 1 << 2)
+        /// READONLY, on the cluster face.
+        static let readsReplicas = Switches(rawValue: 1 << 3)
+        /// A client that looks like a replica wants a file, and no changes after it. This one outlasts RESET.
+        static let wantsFileOnly = Switches(rawValue: 1 << 4)
+    }
+
+    /// Unique in the node (CLIENT ID).
+    let id: UInt64
+    let address: String
+    let created: Instant
+    private(set) var user: RedisUser
+    private(set) var isAuthenticated: Bool
+    private(set) var name: [UInt8] = []
+    private(set) var libraryName: [UInt8] = []
+    private(set) var libraryVersion: [UInt8] = []
+    private(set) var database = 0
+    private var switches: Switches = []
+    private(set) var lastHeard: Instant
+    /// The row of the last command in the `ServerTable`, and its subcommand in lower case.
+    private(set) var lastCommand: Int?
+    private(set) var lastSubcommand = ""
+
+    init(id: UInt64, address: String, defaultUser: RedisUser, now: Instant) {
+        self.id = id
+        self.address = address
+        user = defaultUser
+        isAuthenticated = defaultUser.isOpen
+        created = now
+        lastHeard = now
+    }
+
+    mutating func wasHeard(at now: Instant) { lastHeard = now }
+
+    mutating func hasSent(_ row: Int) {
+        lastCommand = row
+        if !lastSubcommand.isEmpty { lastSubcommand = "" }
+    }
+
+    mutating func hasSent(_ row: Int, subcommand: [UInt8]) {
+        lastCommand = row
+        lastSubcommand = String(decoding: subcommand, as: UTF8.self).lowercased()
+    }
+
+    // MARK: The user
+
+    mutating func logIn(as user: RedisUser) {
+        self.user = user
+        isAuthenticated = true
+    }
+
+    /// Takes the changed rules of its user. A client that has not logged in needs not if the default user is open.
+    mutating func follow(_ changed: RedisUser) {
+        assert(changed.name == user.name, "it is the same user")
+        user = changed
+        if changed.name == RedisUser.defaultName, changed.isOpen { isAuthenticated = true }
+    }
+
+    // MARK: What the client chooses
+
+    func has(_ wanted: Switches) -> Bool { switches.contains(wanted) }
+
+    mutating func turn(_ changed: Switches, on isOn: Bool) {
+        if isOn { switches.insert(changed) } else { switches.remove(changed) }
+    }
+
+    mutating func select(_ database: Int) { self.database = database }
+
+    /// Returns an error if the name is not allowed.
+    mutating func setName(_ name: [UInt8], limit: Int) -> String? {
+        if name.count > limit { return "ERR client name too long" }
+        guard ClientFacts.isWord(name) else {
+            return "ERR Client names cannot contain spaces, newlines or special characters."
+        }
+        self.name = name
+        return nil
+    }
+
+    /// CLIENT SETINFO. Returns an error if the option or its value is not allowed.
+    mutating func setLibrary(_ option: String, to value: [UInt8]) -> String? {
+        guard value.count <= 256, ClientFacts.isWord(value) else {
+            return "ERR \(option.lowercased()) cannot contain spaces, newlines or special characters."
+        }
+        switch option.lowercased() {
+        case "lib-name": libraryName = value
+        case "lib-ver": libraryVersion = value
+        default: return "ERR Unrecognized option '\(option)'"
+        }
+        return nil
+    }
+
+    /// Anything else would break the lines of CLIENT LIST.
+    private static func isWord(_ bytes: [UInt8]) -> Bool { bytes.allSatisfy { $0 >= 33 && $0 <= 126 } }
+
+    /// For RESET. The library is still the same.
+    mutating func reset(defaultUser: RedisUser) {
+        user = defaultUser
+        isAuthenticated = defaultUser.isOpen
+        name = []
+        database = 0
+        switches.formIntersection(.wantsFileOnly)
+    }
+}

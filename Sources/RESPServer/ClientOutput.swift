@@ -1,0 +1,124 @@
+import FanOut
+import Primitives
+
+/// What one connection has not written yet, and the judgement whether its client reads too slowly.
+struct ClientOutput {
+    /// CLIENT REPLY.
+    enum ReplyMode {
+        case on
+        case off
+        /// The reply to the next command is not sent.
+        case skipNext
+        case skip
+    }
+
+    /// What is written at the end of the turn, ahead of the messages in the connection's list.
+    private(set) var bytes: [UInt8] = []
+    /// Messages that are held back until a reply is complete.
+    private var held: [UInt8] = []
+    private(set) var isHolding = false
+    private var replyMode = ReplyMode.on
+
+    /// The stream's last report.
+    private(set) var isWritable = true
+    private var softLimitSince: Instant?
+    /// The size of unread messages that no command has asked for, besides those of subscribers.
+    private var pushedBytes = 0
+    /// How many bytes the last sweeps found unread, and since when.
+    private var unread = (bytes: 0, since: Instant.zero)
+    private var isGivenUp = false
+
+    mutating func append(_ more: [UInt8]) { bytes.append(contentsOf: more) }
+
+    mutating func append(_ list: FrameList, of delivery: inout Delivery<PushFrame>) {
+        delivery.append(list, to: &bytes)
+    }
+
+    /// Called when the stream has got `bytes`.
+    mutating func wasWritten() {
+        bytes.removeAll(keepingCapacity: bytes.capacity <= 4096)
+        if isWritable { pushedBytes = 0 }
+    }
+
+    mutating func discard() { (bytes, held) = ([], []) }
+
+    // MARK: Replies that the client does not want
+
+    var wantsReply: Bool { replyMode == .on || replyMode == .skipNext }
+    /// True if the reply to this one command is left out.
+    var skipsReply: Bool { replyMode == .skip }
+
+    mutating func setReplyMode(_ mode: ReplyMode) {
+        if mode != .skipNext || replyMode != .off { replyMode = mode }
+    }
+
+    /// Called when a command was answered.
+    mutating func passReply() {
+        switch replyMode {
+        case .skipNext: replyMode = .skip
+        case .skip: replyMode = .on
+        case .on, .off: break
+        }
+    }
+
+    // MARK: Messages behind a reply
+
+    mutating func beginHolding() { isHolding = true }
+
+    /// Returns false if more is held back than the limit allows.
+    mutating func hold(_ message: [UInt8], _ limit: RESPSettings.OutputLimit) -> Bool {
+        assert(isHolding, "the message would never be written")
+        held.append(contentsOf: message)
+        return limit.hard == 0 || UInt64(held.count) <= limit.hard
+    }
+
+    /// Returns the messages that were held back.
+    mutating func endHolding() -> [UInt8] {
+        isHolding = false
+        defer { held = [] }
+        return held
+    }
+
+    // MARK: Slow readers
+
+    mutating func setWritable(_ isWritable: Bool) {
+        self.isWritable = isWritable
+        guard isWritable else { return }
+        softLimitSince = nil
+        pushedBytes = 0
+    }
+
+    /// Counts a message that no command has asked for.
+    mutating func countPush(_ size: Int) { pushedBytes += size }
+
+    /// Called about once a second with the number of bytes that the kernel has not taken.
+    mutating func noteUnread(_ count: Int, at now: Instant) {
+        if count != unread.bytes { unread = (count, now) }
+    }
+
+    /// Replies only count towards the hard limit once the client has stopped reading, because it gets no more of them.
+    /// Other messages keep coming, so they always count.
+    ///
+    /// - Parameters:
+    ///   - waiting: the bytes in the stream, and those that are about to be written.
+    ///   - isListener: the client is a subscriber or a monitor.
+    mutating func exceeds(_ limit: RESPSettings.OutputLimit, waiting: Int, isListener: Bool, at now: Instant) -> Bool {
+        let queued = UInt64(waiting + held.count)
+        let isStuck = now - unread.since >= .seconds(60) && unread.bytes > 0
+        let counted = isListener || isStuck ? queued : UInt64(pushedBytes)
+        if limit.hard > 0, counted > limit.hard { return true }
+        guard limit.soft > 0, queued > limit.soft else {
+            softLimitSince = nil
+            return false
+        }
+        let since = softLimitSince ?? now
+        softLimitSince = since
+        return now - since >= .seconds(limit.seconds)
+    }
+
+    /// Notes that the client reads too slowly. Returns true the first time, so that it is counted once.
+    mutating func giveUp() -> Bool {
+        defer { isGivenUp = true }
+        return !isGivenUp
+    }
+}

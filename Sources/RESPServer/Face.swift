@@ -1,0 +1,131 @@
+import Hubs
+import Keys
+import Primitives
+
+/// The server that the clients of one listener see: which commands it has, which keys it answers, and whose replica it
+/// is.
+struct Face {
+    /// Where a command on keys has to go.
+    enum Place {
+        case partition(Int, slot: UInt32?)
+        /// The command concerns all keys.
+        case everywhere
+        case refused(String)
+    }
+
+    static let crossSlot = "CROSSSLOT Keys in request don't hash to the same slot"
+    static let readOnly = "READONLY You can't write against a read only replica."
+
+    let listener: RESPListenerSettings
+    private let shard: RESPEdge
+
+    init(_ listener: RESPListenerSettings, of shard: RESPEdge) {
+        self.listener = listener
+        self.shard = shard
+    }
+
+    var kind: RESPFace { listener.face }
+
+    /// As HELLO and INFO name it.
+    var mode: String {
+        switch kind {
+        case .standalone, .replica: "standalone"
+        case .cluster: "cluster"
+        case .sentinel: "sentinel"
+        }
+    }
+
+    // MARK: Commands
+
+    /// Returns true if the command exists on this face.
+    @inline(__always)
+    func shows(_ row: Int) -> Bool {
+        shard.table.rows[row].traits.contains(kind == .sentinel ? .onSentinel : .offSentinel)
+    }
+
+    /// True if clients must not write here. Scripts run, but the writes in them are refused.
+    var isReadOnly: Bool { kind == .replica }
+
+    /// Returns why this face, or the cluster's feature level, does not allow the command.
+    func refusal(of command: ParsedCommand) -> String? {
+        let row = shard.table.rows[command.row]
+        if row.flags.contains(.write), isReadOnly { return Face.readOnly }
+        guard row.traits.contains(.leveled) else { return nil }
+        return shard.table.commands[command.row].refusal(command.arguments, clusterLevel: shard.broker.featureLevel)
+    }
+
+    // MARK: Where keys are
+
+    var keyPartitions: Int { shard.broker.keyPartitions }
+
+    /// False if all commands on keys go to the first partition, so that nobody has to look at their keys.
+    @inline(__always) var spreadsKeys: Bool { kind == .cluster || keyPartitions > 1 }
+
+    func partition(ofSlot slot: UInt32) -> Int { KeyShare.partition(ofSlot: slot, keyPartitions) }
+
+    /// Finds the place of a command with one key, such as GET, without copying its arguments.
+    func place(of command: ParsedCommand, readsReplicas: Bool) -> Place {
+        let row = shard.table.rows[command.row]
+        guard row.hasOneKey else { return place(command.row, command.arguments, readsReplicas: readsReplicas) }
+        let slot = HashSlot.slot(of: command[1])
+        return place(of: slot, mayReadReplica: readsReplicas && row.flags.contains(.readonly))
+    }
+
+    /// `arguments` begins with the command's name.
+    func place(_ row: Int, _ arguments: [[UInt8]], readsReplicas: Bool) -> Place {
+        let table = shard.table
+        let keys = table.commands[row].keyPositions(arguments) ?? []
+        guard let first = keys.first else {
+            return table.rows[row].traits.contains(.everywhere) ? .everywhere : .partition(0, slot: nil)
+        }
+        let slot = HashSlot.slot(of: arguments[first.index])
+        for key in keys.dropFirst() {
+            let other = HashSlot.slot(of: arguments[key.index])
+            let isTogether = kind == .cluster ? other == slot : partition(ofSlot: other) == partition(ofSlot: slot)
+            if !isTogether { return .refused(Face.crossSlot) }
+        }
+        return place(of: slot, mayReadReplica: readsReplicas && table.rows[row].flags.contains(.readonly))
+    }
+
+    /// On the cluster face, a client is redirected unless this node answers the slot.
+    func place(of slot: UInt32, mayReadReplica: Bool) -> Place {
+        let home = partition(ofSlot: slot)
+        let here = Place.partition(home, slot: slot)
+        guard let topology = redirectingTopology, topology.partitions.indices.contains(home) else { return here }
+        guard let owner = topology.partitions[home].owner, let node = topology.node(owner) else {
+            return .refused("CLUSTERDOWN Hash slot not served")
+        }
+        if owner == topology.me || mayReadReplica && topology.partitions[home].replicas.contains(topology.me) {
+            return here
+        }
+        return .refused("MOVED \(slot) \(node.host):\(node.clusterPort)")
+    }
+
+    /// The key partitions that commands about all keys ask. On the cluster face, these are the partitions that this
+    /// node owns, or, if clients see it as a replica, those that its master owns.
+    var partitions: [Int] {
+        guard let topology = redirectingTopology else { return Array(0..<keyPartitions) }
+        return topology.owned(by: topology.master(of: topology.me) ?? topology.me).filter { $0 < keyPartitions }
+    }
+
+    /// Nil if this node answers all keys.
+    private var redirectingTopology: RESPTopology? {
+        kind == .cluster && !listener.proxiesKeys ? shard.node.topology : nil
+    }
+
+    // MARK: Replication
+
+    /// The master of this node, as clients of this face see it, and its port. Nil if this node is a master.
+    var master: (node: RESPTopology.Node, port: Int)? {
+        guard let topology = shard.node.topology else { return nil }
+        switch kind {
+        case .cluster: return topology.node(topology.master(of: topology.me)).map { ($0, $0.clusterPort) }
+        case .replica:
+            // While nobody owns the keys, this is still no master.
+            guard var master = shard.node.lastMaster else { return nil }
+            if topology.master == nil { master.isAlive = false }
+            return (master, master.port)
+        case .standalone, .sentinel: return nil
+        }
+    }
+}

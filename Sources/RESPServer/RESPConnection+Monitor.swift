@@ -1,0 +1,76 @@
+import Keys
+import Primitives
+import RESP
+
+/// MONITOR.
+extension RESPConnection {
+    func monitor() {
+        if mixedTransaction != nil || transaction.isOpen { return fail("ERR MONITOR isn't allowed in a transaction") }
+        guard !client.has(.monitor) else { return reply.ok() }
+        client.turn(.monitor, on: true)
+        shard.joinMonitors(self)
+        reply.ok()
+    }
+
+    /// Shows a command to the monitors of the node. Administrative commands are not shown, as in Redis.
+    func feedMonitors(_ row: Int, _ arguments: [[UInt8]]) {
+        let command = table.commands[row]
+        if command.flags.contains(.admin) || command.name == "quit" { return }
+        if command.name == "reset", client.has(.monitor) { return }
+        let open = ["auth": 1, "hello": 1, "acl": 2][command.name] ?? .max
+        let words = arguments.enumerated().map { $0 < open ? RESPConnection.quoted($1) : "\"(redacted)\"" }
+        showMonitors("\(client.database) \(client.address)", words)
+    }
+
+    /// `source` is the database and the client's address, or `lua`.
+    func showMonitors(_ source: String, _ words: [String]) {
+        let micros = String(shard.wall % 1000 * 1000)
+        let time = "\(shard.wall / 1000)." + String(repeating: "0", count: 6 - micros.utf8.count) + micros
+        let bytes = Array("+\(time) [\(source)] \(words.joined(separator: " "))\r\n".utf8)
+        for shard in shard.node.shards {
+            if shard === self.shard {
+                shard.showMonitors(bytes)
+            } else {
+                shard.loop.execute { shard.showMonitors(bytes) }
+            }
+        }
+    }
+
+    /// Quotes bytes like redis-cli (sds.c: sdscatrepr).
+    static func quoted(_ bytes: [UInt8]) -> String {
+        var text = "\""
+        for byte in bytes {
+            switch byte {
+            case UInt8(ascii: "\\"): text += "\\\\"
+            case UInt8(ascii: "\""): text += "\\\""
+            case 10: text += "\\n"
+            case 13: text += "\\r"
+            case 9: text += "\\t"
+            case 7: text += "\\a"
+            case 8: text += "\\b"
+            case 32...126: text.unicodeScalars.append(UnicodeScalar(byte))
+            default:
+                let digits = String(byte, radix: 16)
+                text += "\\x" + (digits.utf8.count < 2 ? "0" : "") + digits
+            }
+        }
+        return text + "\""
+    }
+}
+
+extension RESPEdge {
+    func joinMonitors(_ connection: RESPConnection) {
+        monitors.append(connection)
+        node.monitorsChanged(by: 1)
+    }
+
+    func leaveMonitors(_ connection: RESPConnection) {
+        monitors.removeAll { $0 === connection }
+        node.monitorsChanged(by: -1)
+    }
+
+    func showMonitors(_ line: [UInt8]) {
+        for connection in monitors { connection.emit(line) }
+        finishInput()
+    }
+}

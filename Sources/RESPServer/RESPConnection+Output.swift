@@ -1,0 +1,121 @@
+import FanOut
+import Hubs
+import Primitives
+import RESP
+
+/// Replies and messages on their way to the client.
+extension RESPConnection {
+    /// Queues bytes for the end of the turn, behind everything that is already queued.
+    func emit(_ bytes: [UInt8]) {
+        guard isOpen, !bytes.isEmpty else { return }
+        // Messages that are already listed for this connection in this turn come first.
+        let list = shard.delivery.take(session.slot)
+        if !list.isEmpty { output.append(list, of: &shard.delivery) }
+        output.append(bytes)
+        shard.delivery.mark(session.slot)
+    }
+
+    /// Writes the replies to some commands, unless the client wants none.
+    func answer(_ bytes: [UInt8], commands: Int) {
+        if output.wantsReply { emit(bytes) }
+        for _ in 0..<min(commands, 2) { output.passReply() }
+    }
+
+    /// Writes the complete reply to the current command.
+    func flushReply() {
+        answer(reply.bytes, commands: 1)
+        reply.bytes.removeAll(keepingCapacity: reply.bytes.count <= 4096)
+    }
+
+    /// Writes a message that no command has asked for, even if the client wants no replies.
+    func push(_ message: [UInt8]) {
+        output.countPush(message.count)
+        if output.isHolding { hold(message) } else { emit(message) }
+    }
+
+    // MARK: Messages behind a reply
+
+    /// Holds messages back while a reply is incomplete.
+    func holdMessages() {
+        output.beginHolding()
+        shard.delivery.setDirect(session.slot, false)
+    }
+
+    func releaseMessages() {
+        guard output.isHolding else { return }
+        shard.delivery.setDirect(session.slot, true)
+        emit(output.endHolding())
+    }
+
+    func hold(_ message: [UInt8]) {
+        if !output.hold(message, settings.pubsubOutput) { closeSlow() }
+    }
+
+    // MARK: Writing
+
+    var hasUnsentOutput: Bool { !output.bytes.isEmpty || stream.queuedBytes > 0 }
+
+    /// Writes everything that was queued in this turn, with one system call.
+    func flush() {
+        guard isOpen else { return }
+        let list = shard.delivery.take(session.slot)
+        let size = output.bytes.count + shard.delivery.bytes(of: list)
+        guard size > 0 else { return }
+        shard.metrics.largestOutput = max(shard.metrics.largestOutput, size)
+        if !output.isWritable || size > 1 << 20, isOverLimit(adding: size) { return closeSlow() }
+        shard.metrics.bytesOut &+= UInt64(size)
+        shard.metrics.flushes += 1
+        if list.isEmpty {
+            stream.send(output.bytes)
+        } else {
+            if !output.bytes.isEmpty { stream.write(output.bytes) }
+            stream.write(shard.delivery.joined(list))
+            stream.flush()
+        }
+        output.wasWritten()
+        finishIfEnded()
+        if pipeline.isHoldingBack { proceed() }
+    }
+
+    func writabilityChanged(_ isWritable: Bool) {
+        output.setWritable(isWritable)
+        guard isWritable else { return }
+        exportLater()
+        if pipeline.isHoldingBack { proceed() }
+    }
+
+    // MARK: Slow readers
+
+    private var unreadBytes: Int { output.isWritable ? 0 : stream.queuedBytes }
+
+    /// Replies may be of any length, as in Redis. But a client that leaves this much unread has to read before its next
+    /// command runs.
+    var isBackedUp: Bool {
+        let limit = shard.settings.normalOutput.hard
+        return limit > 0 && UInt64(output.bytes.count + unreadBytes) > limit
+    }
+
+    /// Called about once a second. Returns true if the client reads too slowly.
+    func sweepOutput() -> Bool {
+        output.noteUnread(unreadBytes, at: shard.now)
+        guard !output.isWritable, isOverLimit(adding: 0) else { return false }
+        closeSlow()
+        return true
+    }
+
+    private func isOverLimit(adding size: Int) -> Bool {
+        output.exceeds(
+            isSubscriber ? settings.pubsubOutput : settings.normalOutput,
+            waiting: stream.queuedBytes + size,
+            isListener: isSubscriber || client.has(.monitor),
+            at: shard.now
+        )
+    }
+
+    /// The connection is closed after the current input, because one of its methods may be on the stack.
+    private func closeSlow() {
+        guard output.giveUp() else { return }
+        noteSlowReading()
+        shard.closeLater(self)
+    }
+}

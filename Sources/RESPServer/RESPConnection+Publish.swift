@@ -1,0 +1,153 @@
+import ClientProtocol
+import Hubs
+import Keys
+import Primitives
+import RESP
+import Rooms
+
+/// PUBLISH, SPUBLISH, and questions about channels.
+extension RESPConnection {
+    /// In a transaction, PUBLISH and SPUBLISH run one at a time, because their replies have fixed places.
+    func publishInTransaction(_ arguments: [[UInt8]], _ kind: RESPNode.ChannelKind) {
+        let answer = arguments[1].withUnsafeBytes { name in
+            arguments[2].withUnsafeBytes { payload in offer(kind, name, payload) }
+        }
+        guard let answer else { return expectAnswer(commandInHand, bytes: arguments[2].count) }
+        write(answer)
+    }
+
+    /// Takes a PUBLISH or SPUBLISH outside of a transaction. Several may be in flight. The payload is read directly
+    /// from the input. Returns false if the command must wait.
+    func takePublish(_ command: ParsedCommand) -> Bool {
+        guard pipeline.isPublishing ? pipeline.admitPublish(holdsMessages: output.isHolding, shard.budget) : settle()
+        else { return false }
+        noteTaken(command)
+        let answer = offer(
+            table.rows[command.row].traits.contains(.sharded) ? .shard : .channel,
+            command[1],
+            command[2]
+        )
+        var taken = CommandInHand(row: command.row, started: shard.now)
+        if let answer, !pipeline.isPublishing {
+            write(answer)
+            finishPublish(taken)
+        } else {
+            // For SLOWLOG.
+            taken.arguments = RESPConnection.shortened(command.ranges.map { command.input[$0] })
+            expectAnswer(taken, bytes: command[2].count, answer)
+        }
+        return true
+    }
+
+    /// Hands a message to the broker. Returns nil if `published` will get the answer.
+    private func offer(
+        _ kind: RESPNode.ChannelKind,
+        _ name: UnsafeRawBufferPointer,
+        _ payload: UnsafeRawBufferPointer
+    ) -> Result<Int, RequestError>? {
+        if face.kind == .sentinel { return .success(0) }
+        guard !name.isEmpty, name.count <= settings.channelBytes, !ChannelName.isReserved(name) else {
+            return .failure(.notStored)
+        }
+        let name = [UInt8](name)
+        if let limit = settings.messageLimits.exceeded(by: payload.count, in: shard.room(kind, name)) {
+            return .failure(.messageTooLarge(limit: limit))
+        }
+        if kind == .channel { audit(name, isPublish: true) }
+        let body = MessageBody.encoded(payload: payload, isJSON: PayloadForm.isJSON(payload))
+        shard.metrics.publishes &+= 1
+        shard.calledBroker()
+        return shard.broker.publishCounted(
+            token(pipeline.nextRequest),
+            room: shard.room(kind, name),
+            body: body[...]
+        ).map { .success($0) }
+    }
+
+    /// Adds the publish that was just offered to those in flight, because it or an earlier one has no answer yet.
+    private func expectAnswer(_ command: CommandInHand, bytes: Int, _ answer: Result<Int, RequestError>? = nil) {
+        pipeline.launchPublish(command, bytes: bytes, answer: answer, &shard.budget)
+        // In RESP3, a client gets its own message after the reply to its publish.
+        if isSubscriber { holdMessages() }
+    }
+
+    private func write(_ answer: Result<Int, RequestError>) {
+        switch answer {
+        case .success(let count): reply.integer(count)
+        case .failure(.notStored):
+            reply.error("ERR invalid channel: its name has 1 to \(settings.channelBytes) bytes and is not reserved")
+        case .failure(let error): reply.error(RESPConnection.channelText(of: error))
+        }
+    }
+
+    func published(_ request: UInt64, _ result: Result<Int, RequestError>) {
+        guard pipeline.answerPublish(request, result) else { return }
+        while let (command, answer) = pipeline.nextPublish(&shard.budget) {
+            // Delivery is at most once: a publish that may have been made is not repeated.
+            if case .failure(let error) = answer, !error.isDefinite { return closeUnknown() }
+            write(answer)
+            if mixedTransaction != nil {
+                commandInHand = command
+                return completeCommand()
+            }
+            finishPublish(command)
+        }
+        if pipeline.isIdle { releaseMessages() }
+        proceed()
+    }
+
+    private func finishPublish(_ command: CommandInHand) {
+        let microseconds = (shard.now - command.started).nanoseconds / 1000
+        shard.metrics.count(command.row, microseconds: microseconds, reply: reply.bytes)
+        noteSlow(microseconds, command.arguments)
+        flushReply()
+    }
+
+    func audit(_ name: [UInt8], isPublish: Bool = false, isPattern: Bool = false) {
+        guard let audit = shard.node.actions.auditChannel else { return }
+        audit(
+            RESPActions.ChannelUse(
+                isPublish: isPublish,
+                name: name,
+                isPattern: isPattern,
+                user: client.user.name,
+                address: client.address
+            )
+        )
+    }
+
+    static func channelText(of error: RequestError) -> String {
+        switch error {
+        case .tooManySubscriptions: "ERR too many subscriptions"
+        case .busy: "LOADING too much is in flight, nothing was done"
+        case .noQuorum: "LOADING the channel has no owner that a quorum follows, nothing was done"
+        case .keyed: "ERR the channel is a keyed room, which takes no PUBLISH"
+        case .noRoom: RESPConnection.noRoom
+        case .messageTooLarge(let limit): ChannelLimits.refusal(limit: limit)
+        case .refused(.limitReached):
+            "ERR the channel is new and its partition has limits.rooms_per_partition rooms in use, nothing was done"
+        default: "ERR the request failed"
+        }
+    }
+
+    // MARK: Questions
+
+    /// Asks the cluster about channels. The current command waits, and is completed after `write`.
+    func askChannels(_ query: ChannelQuery, _ write: @escaping (ChannelReply) -> Void) {
+        let request = pipeline.reserveRequests(1)
+        pipeline.wait(for: .channels(request: request, write: write))
+        shard.broker.channels(token(request), query: query)
+        shard.calledBroker()
+    }
+
+    func channelsAnswered(_ request: UInt64, _ result: Result<ChannelReply, RequestError>) {
+        guard case .channels(request, let write) = pipeline.awaited else { return }
+        switch result {
+        case .success(let answer):
+            write(answer)
+            if reply.bytes.isEmpty { fail("ERR no answer") }
+        case .failure(let error): fail(RESPConnection.channelText(of: error))
+        }
+        completeCommand()
+    }
+}

@@ -1,0 +1,54 @@
+import Hubs
+import Keys
+
+/// Client-side caching: who of a shard has read what, and who hears of a change.
+extension RESPEdge {
+    func beginTracking(_ client: UInt64, prefixes: [[UInt8]]?) {
+        let isFirst = tracking.clientCount == 0
+        tracking.begin(client, prefixes: prefixes)
+        guard isFirst else { return }
+        broker.trackKeys(true)
+        calledBroker()
+    }
+
+    func endTracking(_ client: UInt64) {
+        tracking.end(client)
+        guard tracking.clientCount == 0 else { return }
+        broker.trackKeys(false)
+        calledBroker()
+    }
+
+    func remember(_ key: [UInt8], for client: UInt64) {
+        tracking.remember(key, for: client)
+        trimTracking()
+    }
+
+    /// Drops keys that the table has no room for. Clients drop them as if they had changed.
+    func trimTracking() {
+        let limit = settings.trackedKeys
+        send(tracking.trim(to: limit == 0 ? 0 : max(1, limit / shardCount)))
+    }
+
+    func keysChanged(_ changes: KeyChanges, by token: RequestToken?) {
+        if changes.isEverything {
+            for client in tracking.changeEverything() { clients[client]?.invalidate(.everything) }
+            return
+        }
+        var author: TrackingTable.Author?
+        if let token, let connection = connection(of: token.session), connection.tracking.options?.isNoLoop == true {
+            author = TrackingTable.Author(client: connection.id, keys: connection.keysNamed(by: token.command))
+        }
+        send(tracking.change(changes.keys, by: author))
+    }
+
+    private func send(_ notices: [TrackingTable.Notice]) {
+        for notice in notices { clients[notice.client]?.invalidate(.keys(notice.keys)) }
+    }
+
+    /// Delivers a redirected notice. Returns false if there is no such client.
+    func deliver(_ invalidation: Invalidation, to client: UInt64) -> Bool {
+        guard let connection = clients[client] else { return false }
+        connection.deliverRedirected(invalidation)
+        return true
+    }
+}

@@ -1,0 +1,116 @@
+import Keys
+
+/// A key of WATCH, with its version at that time.
+struct WatchedKey {
+    var partition: Int
+    var slot: UInt32
+    var watch: KeyUnit.Watch
+}
+
+/// What a connection keeps for its next EXEC: the keys of WATCH, and the commands since MULTI.
+struct Transaction {
+    struct Queued {
+        var row: Int
+        var arguments: [[UInt8]]
+        /// True if a key partition executes it, false if the shard does.
+        var isKeys: Bool
+        /// Runs the command if its arguments have gone to the key partition already. `arguments` is then without those
+        /// that are long.
+        var run: [[UInt8]]?
+        /// Whose rules are in `run`.
+        var user: RedisUser?
+        var place: Face.Place?
+    }
+
+    /// True between MULTI and EXEC.
+    private(set) var isOpen = false
+    private(set) var queue: [Queued] = []
+    /// The size of the queue.
+    private(set) var bytes = 0
+    private(set) var watches: [WatchedKey] = []
+    private var hasRefusal = false
+    /// True from the first part of a long command until it is queued, which never happens if a part is refused.
+    private var lacksLongCommand = false
+
+    /// True if a command was refused. EXEC then executes nothing.
+    var isRefused: Bool { hasRefusal || lacksLongCommand }
+
+    static func size(of arguments: [[UInt8]]) -> Int { arguments.reduce(0) { $0 + $1.count + 16 } }
+
+    mutating func watch(_ keys: [WatchedKey]) { watches += keys }
+    mutating func unwatch() { watches = [] }
+
+    mutating func open() {
+        assert(!isOpen && queue.isEmpty, "transactions are not nested")
+        isOpen = true
+    }
+
+    /// Notes that a command was refused. Outside of a transaction, that has no consequences.
+    mutating func refuse() { if isOpen { hasRefusal = true } }
+
+    func hasRoom(for size: Int, _ settings: RESPSettings) -> Bool {
+        queue.count < settings.transactionCommands && bytes + size <= settings.transactionBytes
+    }
+
+    mutating func beginLongCommand() {
+        hasRefusal = isRefused
+        lacksLongCommand = true
+    }
+
+    mutating func add(_ command: Queued) {
+        assert(isOpen, "commands are queued after MULTI")
+        queue.append(command)
+        bytes += Transaction.size(of: command.arguments)
+        if command.run != nil { lacksLongCommand = false }
+    }
+
+    /// Ends the transaction and all watches, and returns them.
+    @discardableResult
+    mutating func take() -> Transaction {
+        defer { self = Transaction() }
+        return self
+    }
+}
+
+/// An EXEC of a transaction with commands that the shard itself answers. The commands on keys are executed first, as a
+/// whole. Then the shard's commands run in order, and the replies are put together in the order of the queue.
+final class MixedTransaction {
+    /// What the connection has to do next.
+    enum Step {
+        /// Write the reply to a command on keys.
+        case reply([UInt8])
+        case run(Transaction.Queued)
+        /// Complete this EXEC.
+        case finish(CommandInHand)
+    }
+
+    private var queue: ArraySlice<Transaction.Queued>
+    private var keyReplies: ArraySlice<[UInt8]>
+    private let exec: CommandInHand
+    private var isAdvancing = false
+    /// Where the reply to the current command begins in that of EXEC.
+    private(set) var mark = 0
+
+    /// `keyReplies` are the replies to the commands on keys, in order.
+    init(_ queue: [Transaction.Queued], keyReplies: [[UInt8]], exec: CommandInHand) {
+        self.queue = queue[...]
+        self.keyReplies = keyReplies[...]
+        self.exec = exec
+    }
+
+    /// Returns the next step, whose reply begins at `mark`.
+    func next(mark: Int) -> Step {
+        guard let command = queue.popFirst() else { return .finish(exec) }
+        self.mark = mark
+        return command.isKeys ? .reply(keyReplies.removeFirst()) : .run(command)
+    }
+
+    /// Calls `takeSteps`, unless that is on the stack already. A command that has its reply at once leads here again,
+    /// and 100,000 of them would overflow the stack.
+    func advance(_ takeSteps: () -> Void) {
+        guard !isAdvancing else { return }
+        isAdvancing = true
+        takeSteps()
+        isAdvancing = false
+    }
+}

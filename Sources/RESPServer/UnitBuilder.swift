@@ -1,0 +1,122 @@
+import Keys
+import Primitives
+
+/// Commands of one connection that travel to a key partition together.
+struct Unit {
+    /// Added to the size of each unit, so that the number of small ones in flight is bounded as well.
+    static let overhead = 1024
+
+    /// The rows of its commands in the `ServerTable`.
+    let rows: [UInt16]
+    /// An encoded `KeyUnit`.
+    let bytes: [UInt8]
+    let partition: Int
+    /// 0 if the unit cannot block.
+    let ticket: UInt64
+    /// True if none of its commands writes.
+    let isReadOnly: Bool
+    let started: Instant
+
+    /// The commands as the client has sent them. It decodes the unit, so it is for rare cases.
+    var calls: [[[UInt8]]] {
+        let decoded = try? bytes.withUnsafeBytes { raw throws(DecodeError) in try KeyUnit(decoding: raw) }
+        return (decoded?.items ?? []).flatMap { item in
+            switch item {
+            case .command(_, let arguments): [ScriptCaller.plain(arguments)]
+            case .transaction(_, let commands): commands.map { ScriptCaller.plain($0.arguments) }
+            }
+        }
+    }
+}
+
+/// Gathers commands into a unit. It uses the memory of an earlier unit again, so that a GET allocates nothing here.
+struct UnitBuilder {
+    private var writer: KeyUnitWriter?
+    private var rows: [UInt16] = []
+    private var memory: [UInt8] = []
+    private var ticket: UInt64 = 0
+    /// The key partition of the current unit, or of the last one.
+    private(set) var partition = 0
+    private(set) var isReadOnly = true
+    /// A script of the unit has brought the limits of channels, which hold for the later ones too.
+    private(set) var hasLimits = false
+
+    var isEmpty: Bool { writer == nil }
+
+    // `writer` is never bound to a name here, because a second reference would copy the bytes at the next command.
+
+    /// What the unit will take of the `FlightBudget`.
+    var cost: Int { isEmpty ? 0 : writer!.byteCount + Unit.overhead }
+
+    /// Returns true if a command with these arguments needs another unit. One that may block stays alone in its own.
+    func isFull(for arguments: [Range<Int>], _ budget: FlightBudget) -> Bool {
+        ticket != 0 || writer!.count >= budget.unitCommands
+            || arguments.reduce(writer!.byteCount) { $0 + $1.count } >= budget.unitBytes
+    }
+
+    /// `room` is the expected size in bytes.
+    mutating func begin(partition: Int, ticket: UInt64, isRESP3: Bool, room: Int) {
+        assert(isEmpty, "the last unit was taken")
+        writer = KeyUnitWriter(isRESP3: isRESP3, ticket: ticket, memory: &memory, room: room)
+        rows.removeAll(keepingCapacity: true)
+        self.partition = partition
+        self.ticket = ticket
+        isReadOnly = ticket == 0
+        hasLimits = false
+    }
+
+    /// `rules` go before the arguments of a script.
+    @inline(__always)
+    mutating func add(_ command: ParsedCommand, database: Int, writes: Bool, rules: ScriptRules?) {
+        writer!.command(database: database, arguments: (rules?.arguments.count ?? 0) + command.ranges.count)
+        if let rules {
+            for argument in rules.arguments { argument.withUnsafeBytes { writer!.argument($0) } }
+            if rules.hasLimits { hasLimits = true }
+        }
+        for index in command.ranges.indices { writer!.argument(command[index]) }
+        rows.append(UInt16(command.row))
+        if writes { isReadOnly = false }
+    }
+
+    mutating func take(at now: Instant) -> Unit {
+        var taken: [UInt16] = []
+        swap(&taken, &rows)
+        return Unit(
+            rows: taken,
+            bytes: writer.take()!.bytes,
+            partition: partition,
+            ticket: ticket,
+            isReadOnly: isReadOnly,
+            started: now
+        )
+    }
+
+    /// Keeps the memory of an answered unit for the next one. That of a large unit is not kept, because the connection
+    /// may be idle from here on.
+    mutating func recycle(_ unit: Unit) {
+        guard isEmpty else { return }
+        rows = unit.rows
+        memory = unit.bytes.capacity > 4096 ? [] : unit.bytes
+    }
+}
+
+/// What a key partition is told together with a script: the user's rules, the limits of channels, a monitor's wish.
+struct ScriptRules {
+    var arguments: [[UInt8]]
+    var hasLimits: Bool
+}
+
+/// A command that still lies in the connection's input. It must not outlive the call that has parsed it.
+struct ParsedCommand {
+    /// Its row in the `ServerTable`.
+    let row: Int
+    /// The input from the beginning of the command on.
+    let input: UnsafeRawBufferPointer
+    let ranges: [Range<Int>]
+
+    /// The argument at this index. The name of the command is the first.
+    subscript(index: Int) -> UnsafeRawBufferPointer { UnsafeRawBufferPointer(rebasing: input[ranges[index]]) }
+
+    /// Copies of the arguments.
+    var arguments: [[UInt8]] { ranges.map { [UInt8](input[$0]) } }
+}

@@ -1,0 +1,104 @@
+import Hubs
+import Keys
+import Primitives
+import Testing
+
+@testable import RESPServer
+
+/// The parts of a connection besides its pipeline, each by itself.
+@Suite struct ConnectionPartTests {
+    private func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
+
+    @Test("Subscriptions keep their order, and channels and patterns count together")
+    func subscriptions() {
+        var subscriptions = Subscriptions()
+        let wanted: [(Subscriptions.Kind, String)] = [
+            (.channel, "b"), (.pattern, "b"), (.shard, "b"), (.channel, "a"), (.channel, "b"), (.channel, "c"),
+        ]
+        #expect(wanted.map { subscriptions.insert($0, bytes($1)) } == [true, true, true, true, false, true])
+        #expect(subscriptions.names(of: .channel) == ["b", "a", "c"].map(bytes))
+        #expect(subscriptions.acknowledgedCount(of: .pattern) == 4 && subscriptions.acknowledgedCount(of: .shard) == 1)
+        #expect(wanted.map { subscriptions.remove($0, bytes($1)) } == [true, true, true, true, false, true])
+        #expect(subscriptions.isEmpty)
+    }
+
+    @Test("Acknowledgements leave in the order of the names, and the broker is asked once for each new one")
+    func acknowledgements() {
+        let (a, b, known) = (bytes("a"), bytes("b"), bytes("known"))
+        let command = Acknowledgements(.channel, [a, known, b, a], first: 10) { $0 != known }
+        #expect(command.next() == .ask([.init(number: 10, name: a), .init(number: 12, name: b)]))
+        #expect(command.answer(12, error: "ERR no") && !command.answer(9) && !command.answer(14))
+        #expect(command.next() == .wait && command.unconfirmed == [a])
+        command.answer(10)
+        let steps = (0..<5).map { _ in command.next() }
+        #expect(steps == [.acknowledge(a), .acknowledge(known), .refuse("ERR no"), .acknowledge(a), .finish])
+    }
+
+    @Test("The broker is asked for a window of channels at a time, but for all patterns at once")
+    func window() {
+        let names = (0..<1000).map { bytes("\($0)") }
+        for (kind, count) in [(Subscriptions.Kind.channel, Acknowledgements.window), (.pattern, 1000)] {
+            let command = Acknowledgements(kind, names, first: 1) { _ in true }
+            _ = command.next()
+            #expect(command.unconfirmed.count == count)
+        }
+    }
+
+    @Test("A query is complete when all partitions have answered, and only a single one can refuse it")
+    func queries() {
+        var replies: [[UInt8]] = []
+        let lenient = KeyQuery(first: 5, count: 2, isLenient: true) { replies = $0 }
+        #expect(lenient.answer(4, .success(.replied([4]))) == .incomplete)
+        #expect(lenient.answer(6, .success(.replied([6]))) == .incomplete)
+        #expect(lenient.answer(5, .failure(.timeout)) == .complete)
+        lenient.finish()
+        #expect(replies == [[], [6]])
+        let strict = [1, 2].map { KeyQuery(first: 1, count: $0, isLenient: false) { _ in } }
+        #expect(strict.map { $0.answer(1, .failure(.busy)) } == [.refused(.busy), .unknown])
+    }
+
+    @Test("A transaction is refused if a long command has not arrived, even if a later one does")
+    func longCommands() {
+        let long = Transaction.Queued(row: 0, arguments: [], isKeys: true, run: [])
+        var transaction = Transaction()
+        transaction.refuse()
+        transaction.open()
+        transaction.beginLongCommand()
+        transaction.add(long)
+        #expect(!transaction.isRefused)
+        transaction.beginLongCommand()
+        transaction.beginLongCommand()
+        transaction.add(long)
+        let ended = transaction.take()
+        #expect(ended.isRefused && ended.queue.count == 2 && !transaction.isOpen && !transaction.isRefused)
+    }
+
+    @Test("A client is too slow after some time above the soft limit, and by its replies only if it reads nothing")
+    func slowReaders() {
+        func at(_ seconds: UInt64) -> Instant { .zero + .seconds(seconds) }
+        var output = ClientOutput()
+        let soft = RESPSettings.OutputLimit(hard: 0, soft: 100, seconds: 10)
+        let sweeps: [(Int, UInt64)] = [(101, 0), (100, 5), (101, 6), (101, 15), (101, 16)]
+        let verdicts = sweeps.map { output.exceeds(soft, waiting: $0, isListener: true, at: at($1)) }
+        #expect(verdicts == [false, false, false, false, true])
+
+        let hard = RESPSettings.OutputLimit(hard: 100, soft: 0, seconds: 0)
+        output.noteUnread(500, at: at(20))
+        #expect([79, 80].map { output.exceeds(hard, waiting: 500, isListener: false, at: at($0)) } == [false, true])
+    }
+
+    @Test("The shortcut for commands with one key finds the key that their specification names")
+    func oneKey() {
+        let table = ServerTable.all
+        let rows = table.rows.indices.filter { table.rows[$0].hasOneKey }
+        #expect(rows.contains { table.commands[$0].name == "get" })
+        for row in rows {
+            let command = table.commands[row]
+            let words = [command.name, "key", "STORE", "other"] + Array(repeating: "1", count: 10)
+            for count in 1...words.count where table.rows[row].accepts(argumentCount: count) {
+                let keys = command.keyPositions(words.prefix(count).map(bytes))
+                #expect(keys?.map(\.index) == [1], "\(command.name)")
+            }
+        }
+    }
+}

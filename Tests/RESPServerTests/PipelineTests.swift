@@ -1,0 +1,355 @@
+import Hubs
+import Keys
+import Primitives
+import Testing
+
+@testable import RESPServer
+
+/// Drives a pipeline as a connection does, and writes down what it is told to do.
+private struct Driver {
+    struct Request: Equatable {
+        var number: UInt64
+        var commands: [String]
+        var bypassesLog = false
+    }
+
+    var pipeline = CommandPipeline()
+    var budget: FlightBudget
+    private(set) var sent: [Request] = []
+    private(set) var timesQueued = 0
+
+    init(_ change: (inout RESPSettings) -> Void = { _ in }) {
+        var settings = RESPSettings()
+        change(&settings)
+        budget = FlightBudget(settings, shards: 1)
+    }
+
+    static func names(_ unit: Unit) -> [String] { unit.calls.map { String(decoding: $0[0], as: UTF8.self) } }
+
+    /// Offers a command of one word, which writes unless it begins with "get". Returns false if it is held back.
+    mutating func offer(_ name: String, partition: Int = 0, ticket: UInt64 = 0) -> Bool {
+        Array(name.utf8).withUnsafeBytes { input in
+            let command = ParsedCommand(row: 7, input: input, ranges: [0..<input.count])
+            guard pipeline.takesCommands, pipeline.admitKeys() else { return holdBack() }
+            if ticket != 0 || partition != pipeline.partition, !offerAlone() { return false }
+            if pipeline.isGathering, pipeline.isUnitFull(for: command, budget) {
+                send()
+                guard pipeline.admitUnit() else { return holdBack() }
+            }
+            if !pipeline.isGathering {
+                pipeline.beginUnit(partition: partition, ticket: ticket, isRESP3: false, room: 0)
+            }
+            pipeline.gather(command, database: 0, writes: !name.hasPrefix("get"))
+            return true
+        }
+    }
+
+    /// Offers the commands of one packet, and returns how many were taken.
+    @discardableResult
+    mutating func receive(_ names: String...) -> Int {
+        defer { send() }
+        return names.prefix { offer($0) }.count
+    }
+
+    mutating func offerAlone() -> Bool {
+        send()
+        return pipeline.admitAlone() || holdBack()
+    }
+
+    mutating func publish(bytes: Int = 0, holdsMessages: Bool = false) -> Bool {
+        if pipeline.isPublishing {
+            guard pipeline.admitPublish(holdsMessages: holdsMessages, budget) else { return holdBack() }
+        } else if !offerAlone() {
+            return false
+        }
+        pipeline.launchPublish(CommandInHand(row: Int(pipeline.nextRequest)), bytes: bytes, answer: nil, &budget)
+        return true
+    }
+
+    private mutating func holdBack() -> Bool {
+        _ = pipeline.holdBack()
+        return false
+    }
+
+    mutating func resumes() -> Bool { pipeline.resume(budget) }
+
+    mutating func send() {
+        switch pipeline.depart(budget, at: .zero) {
+        case .stay: break
+        case .queueForRoom: timesQueued += 1
+        case .send(let unit, _):
+            let (number, bypassesLog) = pipeline.launch(unit, &budget)
+            sent.append(Request(number: number, commands: Driver.names(unit), bypassesLog: bypassesLog))
+        }
+    }
+
+    /// Returns what has to be done after this answer.
+    @discardableResult
+    mutating func answer(_ request: UInt64, _ result: Result<KeyOutcome, RequestError> = .success(.replied([])))
+        -> [String]
+    {
+        guard pipeline.answerUnit(request, result) else { return ["ignored"] }
+        var actions: [String] = []
+        while let outcome = pipeline.nextOutcome(&budget) {
+            switch outcome {
+            case .reply(let unit, _):
+                actions += Driver.names(unit)
+                pipeline.recycle(unit)
+            case .refuse(let unit, _): actions += Driver.names(unit).map { "refuse " + $0 }
+            case .transaction: return actions + ["transaction"]
+            case .block: return actions + ["block"]
+            case .close: return actions + ["close"]
+            }
+        }
+        send()
+        return actions
+    }
+
+    /// Returns the requests of the publishes that get their replies after this answer.
+    @discardableResult
+    mutating func answerPublish(_ request: UInt64) -> [Int] {
+        guard pipeline.answerPublish(request, .success(0)) else { return [] }
+        var rows: [Int] = []
+        while let (command, _) = pipeline.nextPublish(&budget) { rows.append(command.row) }
+        return rows
+    }
+}
+
+@Suite struct PipelineTests {
+    @Test("Commands of one packet travel as one unit, and replies leave in the order of the units")
+    func order() {
+        var driver = Driver()
+        driver.receive("set1", "get1")
+        driver.receive("set2")
+        #expect(driver.sent == [.init(number: 1, commands: ["set1", "get1"]), .init(number: 2, commands: ["set2"])])
+        #expect(driver.answer(2) == [])
+        #expect(driver.answer(1) == ["set1", "get1", "set2"])
+        #expect(driver.answer(1) == ["ignored"])
+        #expect(driver.pipeline.isIdle && driver.budget.bytes == 0)
+    }
+
+    @Test("A read is alone beside the log, follows a write through it, and does not stay in it")
+    func reads() {
+        var driver = Driver()
+        driver.receive("get1")
+        #expect(driver.receive("set1") == 0)
+        #expect(driver.resumes() == false)
+        driver.answer(1)
+        #expect(driver.resumes() == true)
+        driver.receive("set1")
+        driver.receive("get2")
+        driver.answer(2)
+        driver.receive("get3")
+        #expect(driver.sent.count == 3, "only a read is in the log")
+        driver.answer(3)
+        #expect(driver.sent.map(\.bypassesLog) == [true, false, false, true])
+    }
+
+    @Test("Beyond the limit of units, commands gather; beyond that of a unit, the input waits until it has left")
+    func gathering() {
+        var driver = Driver { ($0.unitsUnderWay, $0.unitCommands) = (2, 3) }
+        for name in ["a", "b", "c", "d"] { driver.receive(name) }
+        #expect(driver.receive("e", "f") == 1)
+        #expect(driver.resumes() == false)
+        driver.answer(1)
+        #expect(driver.sent.map(\.commands) == [["a"], ["b"], ["c", "d", "e"]])
+        #expect(driver.resumes() == true)
+    }
+
+    @Test("Another partition, a publish and a command of the shard wait for all answers", arguments: 0..<3)
+    func otherKinds(kind: Int) {
+        var driver = Driver()
+        driver.receive("a")
+        driver.receive("b")
+        let isTaken = kind == 0 ? driver.offer("c", partition: 1) : kind == 1 ? driver.publish() : driver.offerAlone()
+        #expect(!isTaken)
+        driver.answer(1)
+        #expect(driver.resumes() == false)
+        driver.answer(2)
+        #expect(driver.resumes() == true)
+    }
+
+    @Test(
+        "The connection is closed if a write may have been made, and else the commands are refused",
+        arguments: [
+            ("set", Result<KeyOutcome, RequestError>.failure(.timeout), "close"), ("set", .success(.unknown), "close"),
+            ("set", .failure(.noQuorum), "refuse set"), ("get", .failure(.timeout), "refuse get"),
+            ("get", .success(.unknown), "refuse get"),
+        ]
+    )
+    func failures(name: String, result: Result<KeyOutcome, RequestError>, action: String) {
+        var driver = Driver()
+        driver.receive(name)
+        #expect(driver.answer(1, result) == [action])
+    }
+
+    @Test("A transaction goes on with its replies, and has no second chance if they are lost")
+    func transactions() {
+        for (outcome, action) in [(KeyOutcome.replied([]), "transaction"), (.unknown, "close")] {
+            var driver = Driver()
+            driver.receive("get")
+            driver.pipeline.awaitTransaction([])
+            #expect(!driver.pipeline.takesCommands && driver.pipeline.query == nil)
+            #expect(driver.answer(1, .success(outcome)) == [action])
+            #expect(driver.pipeline.isIdle == (action == "transaction"))
+        }
+    }
+
+    @Test(
+        "A blocked command gets its reply, also if that overtakes the news that it has blocked",
+        arguments: [false, true]
+    )
+    func blocking(isEarly: Bool) {
+        var driver = Driver()
+        _ = driver.offer("pop", ticket: 9)
+        driver.send()
+        #expect(driver.pipeline.owesReply && !driver.pipeline.takesCommands)
+        driver.pipeline.serve(ticket: 8, [0])
+        if isEarly { driver.pipeline.serve(ticket: 9, [1]) }
+        #expect(driver.pipeline.takeServed() == nil)
+        #expect(driver.answer(1, .success(.waits([]))) == ["block"])
+        #expect(driver.pipeline.isBlocked && !driver.pipeline.owesReply)
+        if !isEarly {
+            #expect(driver.pipeline.takeServed() == nil)
+            driver.pipeline.serve(ticket: 9, [1])
+        }
+        #expect(driver.pipeline.takeServed() == .reply([1], row: 7, ticket: 9))
+        #expect(driver.pipeline.isIdle && driver.pipeline.ticket == nil)
+    }
+
+    @Test("A write waits for room in the shard, once in the queue, while a read that is alone does not")
+    func room() {
+        var driver = Driver { $0.nodeBytesUnderWay = 2000 }
+        driver.budget.spend(1500)
+        driver.receive("get")
+        driver.answer(1)
+        driver.receive("a")
+        driver.receive("b")
+        #expect(driver.sent.count == 1 && driver.timesQueued == 1 && driver.pipeline.neededRoom > Unit.overhead)
+        driver.budget.refund(1500)
+        driver.pipeline.roomCame()
+        driver.send()
+        #expect(driver.sent.last?.commands == ["a", "b"])
+    }
+
+    @Test("Nothing overtakes a unit that waits for room while the connection is still queued for an earlier one")
+    func stillQueued() {
+        var driver = Driver { $0.nodeBytesUnderWay = 2000 }
+        driver.budget.spend(1500)
+        driver.receive("a")
+        // The queue stands still behind a larger unit of another connection, while more input sends this one.
+        driver.budget.refund(1500)
+        driver.receive("b")
+        #expect(driver.answer(1) == ["a", "b"])
+        driver.budget.spend(1500)
+        driver.receive("c")
+        #expect(driver.offerAlone() == false)
+        #expect(driver.timesQueued == 1)
+    }
+
+    @Test("A command that may block stays alone in its unit while that waits for room")
+    func blockerWithoutRoom() {
+        var driver = Driver { $0.nodeBytesUnderWay = 2000 }
+        driver.budget.spend(1500)
+        _ = driver.offer("pop", ticket: 9)
+        driver.send()
+        #expect(driver.receive("get") == 0)
+        driver.budget.refund(1500)
+        #expect(driver.receive("get") == 0)
+        #expect(driver.sent.map(\.commands) == [["pop"]])
+    }
+
+    @Test("Publishes follow each other up to the limit, and reading resumes when half of it is free")
+    func publishes() {
+        var driver = Driver { $0.publishesUnderWay = 4 }
+        #expect((0..<5).map { _ in driver.publish() } == [true, true, true, true, false])
+        #expect(driver.answerPublish(1) == [1])
+        #expect(driver.answerPublish(3) == [])
+        #expect(driver.resumes() == false)
+        #expect(driver.answerPublish(2) == [2, 3])
+        #expect(driver.resumes() == true)
+        #expect(driver.publish(holdsMessages: true) == false, "its messages would be held back for ever")
+        #expect(driver.resumes() == false)
+        driver.answerPublish(4)
+        #expect(driver.resumes() == true)
+    }
+
+    @Test("Invalidations follow the newest unit, even one that is only gathered")
+    func invalidations() {
+        var driver = Driver()
+        #expect(driver.pipeline.newestUnit == nil && driver.pipeline.answeredUnits == .max)
+        driver.receive("a")
+        _ = driver.offer("b")
+        #expect(driver.pipeline.newestUnit == 2 && driver.pipeline.answeredUnits == 0)
+        driver.answer(1)
+        #expect(driver.pipeline.newestUnit == 2 && driver.pipeline.answeredUnits == 1)
+    }
+
+    @Test("A closed pipeline has given its bytes back, ignores answers, and keeps no wait")
+    func closing() {
+        var driver = Driver()
+        driver.receive("a")
+        _ = driver.pipeline.launchPart(bytes: 100, &driver.budget)
+        driver.pipeline.close(&driver.budget)
+        #expect(driver.budget.bytes == 0)
+        #expect(driver.answer(1) == ["ignored"])
+        driver.pipeline.wait(for: .shards)
+        driver.pipeline.endWait()
+        #expect(driver.pipeline.awaited == nil && !driver.pipeline.takesCommands)
+    }
+
+    @Test(
+        "Whatever the order of input, answers and room, every command is answered once and in order",
+        arguments: 1...30
+    )
+    func anyOrder(seed: UInt64) {
+        var chance = Xoshiro256(seed: seed)
+        var driver = Driver { ($0.unitsUnderWay, $0.unitCommands, $0.nodeBytesUnderWay) = (3, 4, 5000) }
+        let commands = (0..<200).map { number in
+            (
+                name: ["get", "get", "set", "set", "set", "ping"][Int(chance.below(6))] + "\(number)",
+                partition: chance.below(10) == 0 ? 1 : 0
+            )
+        }
+        let partitions = Dictionary(uniqueKeysWithValues: commands.map { ($0.name, $0.partition) })
+        var input = commands[...]
+        var replies: [String] = []
+        var answered: Set<UInt64> = []
+        var (others, timesServed) = (0, 0)
+        for _ in 0..<20_000 where replies.count < commands.count {
+            let open = driver.sent.filter { !answered.contains($0.number) }
+            #expect(open.count <= 3 && (open.count < 2 || !open.contains(where: \.bypassesLog)))
+            #expect(Set(open.flatMap(\.commands).map { partitions[$0] }).count <= 1)
+            switch chance.below(6) {
+            case 0, 1, 2:
+                guard !driver.pipeline.isHoldingBack || driver.resumes() else { continue }
+                for command in input.prefix(Int(chance.below(6))) {
+                    let isPing = command.name.hasPrefix("ping")
+                    guard isPing ? driver.offerAlone() : driver.offer(command.name, partition: command.partition)
+                    else { break }
+                    if isPing { replies.append(command.name) }
+                    input.removeFirst()
+                }
+                driver.send()
+            case 3:
+                guard !open.isEmpty else { continue }
+                let number = open[Int(chance.below(UInt64(open.count)))].number
+                answered.insert(number)
+                replies += driver.answer(number)
+            case 4:
+                driver.budget.refund(others)
+                others = chance.below(2) == 0 ? 4500 : 0
+                driver.budget.spend(others)
+            default:
+                guard timesServed < driver.timesQueued, driver.budget.allows(driver.pipeline.neededRoom) else {
+                    continue
+                }
+                timesServed += 1
+                driver.pipeline.roomCame()
+                driver.send()
+            }
+        }
+        #expect(replies == commands.map(\.name))
+        #expect(driver.budget.bytes == others)
+    }
+}
