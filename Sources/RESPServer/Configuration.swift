@@ -23,6 +23,8 @@ struct ConfigParameter: Sendable {
     static let all: [ConfigParameter] =
         [
             ConfigParameter(name: "acllog-max-len", kind: .integer(0...100_000)),
+            ConfigParameter(name: "big-key-bytes", kind: .memory),
+            ConfigParameter(name: "big-key-elements", kind: .integer(0...Int64(Int32.max))),
             ConfigParameter(name: "client-output-buffer-limit", kind: .outputLimits),
             ConfigParameter(name: "client-query-buffer-limit", kind: .memory),
             ConfigParameter(name: "list-compress-depth", kind: .integer(0...Int64(Int32.max))),
@@ -122,6 +124,8 @@ struct ConfigParameter: Sendable {
 
     private func read(_ settings: RESPSettings, _ listener: RESPListenerSettings) -> String? {
         switch name {
+        case "big-key-bytes": String(settings.bigKeys.bytes)
+        case "big-key-elements": String(settings.bigKeys.elements)
         case "maxclients": String(settings.maxClients)
         case "timeout": String(settings.idleTimeout)
         case "tcp-keepalive": String(settings.keepAlive)
@@ -189,6 +193,8 @@ struct ConfigParameter: Sendable {
         let number = Decimal.integer(Array(text.utf8)) ?? 0
         switch name {
         case "acllog-max-len": settings.accessLogLength = Int(clamping: number)
+        case "big-key-bytes": settings.bigKeys.bytes = Int(clamping: number)
+        case "big-key-elements": settings.bigKeys.elements = Int(clamping: number)
         case "maxclients": settings.maxClients = Int(clamping: number)
         case "timeout": settings.idleTimeout = UInt64(clamping: number)
         case "client-query-buffer-limit": settings.queryBuffer = Int(clamping: max(1 << 20, number))

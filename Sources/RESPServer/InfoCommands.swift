@@ -220,6 +220,7 @@ extension CommandContext {
             ("commands_pubsub", String(metrics.commandsByUse[RESPMetrics.Use.pubsub.rawValue])),
             ("pubsub_messages_delivered", String(metrics.deliveries)),
             ("unknown_outcome_disconnections", String(metrics.unknownOutcomes)),
+            ("big_key_replies", String(metrics.bigReplies)),
         ]
     }
 

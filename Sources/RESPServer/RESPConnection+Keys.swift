@@ -189,18 +189,23 @@ extension RESPConnection {
             ? "CLUSTERDOWN The cluster is down: \(why), nothing was done" : "LOADING \(why), nothing was done"
     }
 
-    /// Counts a unit's commands, and adds slow ones to SLOWLOG.
+    /// Counts a unit's commands, and notes big keys and slow commands.
     private func account(_ unit: Unit, _ replies: [UInt8]) {
         let total = (shard.now - unit.started).nanoseconds / 1000
         let each = unit.rows.count == 1 ? total : total / UInt64(unit.rows.count)
+        let shortest = shard.settings.bigKeys.shortest
+        var hasLongReply = false
         replies.withUnsafeBytes { raw in
-            var position = 0
+            var start = 0
             for (index, row) in unit.rows.enumerated() {
-                if index > 0, position < raw.count { position = ReplyScanner.end(raw, from: position) ?? raw.count }
-                let reply = UnsafeRawBufferPointer(rebasing: raw[position...])
+                let end = index == unit.rows.count - 1 ? raw.count : ReplyScanner.end(raw, from: start) ?? raw.count
+                let reply = UnsafeRawBufferPointer(rebasing: raw[start..<end])
                 shard.metrics.count(Int(row), microseconds: each, reply: reply)
+                if reply.count >= shortest { hasLongReply = true }
+                start = end
             }
         }
+        if hasLongReply { shard.noteBigKeys(in: unit, replies, database: client.database, microseconds: each) }
         let threshold = shard.settings.slowerThan
         guard threshold >= 0, each >= UInt64(threshold), unit.ticket == 0 else { return }
         for call in unit.calls { noteSlow(each, RESPConnection.shortened(call)) }

@@ -59,6 +59,8 @@ package struct RESPMetrics: Sendable {
     package var deliveries: UInt64 = 0
     package var units: UInt64 = 0
     package var unitsReadOnly: UInt64 = 0
+    /// Replies that have reached a limit for big keys.
+    package var bigReplies: UInt64 = 0
     /// Connections that were closed because the outcome of a write is not known.
     package var unknownOutcomes: UInt64 = 0
     /// Connections that were closed because they read too slowly, by class.
@@ -108,6 +110,7 @@ package struct RESPMetrics: Sendable {
         commandsTotal = 0
         bytesIn = 0
         bytesOut = 0
+        bigReplies = 0
         errors = [:]
         for row in commands.indices { commands[row] = CommandCount() }
     }
@@ -132,6 +135,7 @@ package struct RESPMetrics: Sendable {
         deliveries &+= other.deliveries
         units &+= other.units
         unitsReadOnly &+= other.unitsReadOnly
+        bigReplies &+= other.bigReplies
         unknownOutcomes &+= other.unknownOutcomes
         slowNormal &+= other.slowNormal
         slowSubscribers &+= other.slowSubscribers

@@ -17,6 +17,7 @@ package final class RESPNode: Sendable {
         var pause: Pause?
         var slowlog: [SlowCommand] = []
         var slowlogID: UInt64 = 0
+        var bigKeys = BigKeys()
         var users: UserTable
         var accessLog = AccessLog()
         /// The number of subscribers of each name, by `Subscriptions.Kind`.
@@ -129,7 +130,12 @@ package final class RESPNode: Sendable {
         }
     }
 
-    func resetStatistics(at wall: Timestamp) { state.withLock { $0.statisticsReset = wall } }
+    func resetStatistics(at wall: Timestamp) {
+        state.withLock {
+            $0.statisticsReset = wall
+            $0.bigKeys = BigKeys()
+        }
+    }
 
     // MARK: Topology
 
@@ -267,6 +273,12 @@ package final class RESPNode: Sendable {
     var slowlog: [SlowCommand] { state.withLock { $0.slowlog } }
 
     func resetSlowlog() { state.withLock { $0.slowlog = [] } }
+
+    // MARK: Big keys
+
+    func noteBigKey(_ entry: BigKeys.Entry) { state.withLock { $0.bigKeys.add(entry) } }
+
+    var bigKeys: [BigKeys.Entry] { state.withLock { $0.bigKeys.entries } }
 
     // MARK: Subscriptions of this node
 

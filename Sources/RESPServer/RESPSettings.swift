@@ -91,6 +91,8 @@ package struct RESPSettings: Sendable {
     package var slowerThan: Int64 = 10_000
     /// Commands that SLOWLOG keeps (`slowlog-max-len`).
     package var slowlogLength = 128
+    /// The replies whose keys MEMORY DOCTOR names (`big-key-bytes`, `big-key-elements`).
+    var bigKeys = BigKeys.Limits()
     /// Keys that the node remembers for clients with CLIENT TRACKING; 0: no limit (`tracking-table-max-keys`).
     package var trackedKeys = 1_000_000
     /// Has no effect. In Redis, it says how much of a long list is compressed, which clients cannot see.

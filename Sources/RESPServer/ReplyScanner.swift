@@ -48,6 +48,14 @@ enum ReplyScanner {
         }
     }
 
+    /// The number of elements of the reply at `start`, or 0 if it has none. A pair of a map counts as two, as in RESP2.
+    static func elementCount(_ bytes: UnsafeRawBufferPointer, at start: Int) -> Int {
+        guard "*~%".utf8.contains(bytes[start]), let line = lineEnd(bytes, start),
+            let number = count(bytes, start + 1, line)
+        else { return 0 }
+        return max(0, number) * (bytes[start] == UInt8(ascii: "%") ? 2 : 1)
+    }
+
     /// An integer reply's value.
     static func integer(_ bytes: [UInt8]) -> Int64? {
         bytes.withUnsafeBytes { raw in

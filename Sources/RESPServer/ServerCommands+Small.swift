@@ -85,7 +85,7 @@ extension CommandContext {
         // What Redis answers without jemalloc.
         case "malloc-stats": reply.bulk("Stats not supported for the current allocator")
         case "doctor":
-            reply.verbatim("Vencejo does not judge its memory. See INFO memory and the node's metrics.\n")
+            reply.verbatim(bigKeysReport + "For the rest, see INFO memory and the node's metrics.\n")
         case "purge": reply.ok()
         case "stats":
             let process = shard.node.actions.process()

@@ -1,0 +1,134 @@
+import Keys
+import Primitives
+import RESP
+
+/// Keys of which clients of a node have read much at once. Such a reply holds up all other clients of its partition.
+///
+/// It knows only what passes through the node, so it costs nothing while no reply is large.
+struct BigKeys {
+    /// From which size on a reply is a sign of a big key. 0 turns a limit off.
+    struct Limits: Sendable {
+        var bytes = 1 << 20 { didSet { update() } }
+        var elements = 10_000 { didSet { update() } }
+        /// No shorter reply reaches a limit.
+        private(set) var shortest = 0
+
+        init() { update() }
+
+        private mutating func update() {
+            // The shortest element is a null of RESP3, with three bytes.
+            shortest = min(bytes > 0 ? bytes : .max, elements > 0 ? elements * 3 : .max)
+        }
+
+        func areReached(bytes size: Int, elements count: Int) -> Bool {
+            bytes > 0 && size >= bytes || elements > 0 && count >= elements
+        }
+    }
+
+    /// The last large reply for a key.
+    struct Entry: Sendable {
+        var database: Int
+        /// Cut off after `keyBytes`.
+        var key: [UInt8]
+        /// The row of the command in the `ServerTable`.
+        var row: Int
+        var bytes: Int
+        var elements: Int
+        var microseconds: UInt64
+        var time: Timestamp
+        /// How many large replies there were.
+        var count = 1
+    }
+
+    static let capacity = 32
+    static let keyBytes = 256
+
+    /// The newest comes last.
+    private(set) var entries: [Entry] = []
+
+    /// Takes the place of the key that was not read for the longest time, which may have been divided since.
+    mutating func add(_ entry: Entry) {
+        var entry = entry
+        entry.key = Array(entry.key.prefix(BigKeys.keyBytes))
+        if let known = entries.firstIndex(where: { $0.database == entry.database && $0.key == entry.key }) {
+            entry.count += entries.remove(at: known).count
+        } else if entries.count == BigKeys.capacity {
+            entries.removeFirst()
+        }
+        entries.append(entry)
+    }
+}
+
+extension RESPEdge {
+    /// Notes the keys of those commands of a unit that have one key and a large reply.
+    func noteBigKeys(in unit: Unit, _ replies: [UInt8], database: Int, microseconds: UInt64) {
+        let large = replies.withUnsafeBytes { raw in
+            zip(unit.rows.indices, ReplyScanner.split(raw)).map { index, range in
+                (index: index, bytes: range.count, elements: ReplyScanner.elementCount(raw, at: range.lowerBound))
+            }
+        }
+        .filter {
+            table.rows[Int(unit.rows[$0.index])].hasOneKey
+                && settings.bigKeys.areReached(bytes: $0.bytes, elements: $0.elements)
+        }
+        guard !large.isEmpty else { return }
+        let calls = unit.calls
+        guard calls.count == unit.rows.count else { return assertionFailure("a unit of this node can be decoded") }
+        metrics.bigReplies += UInt64(large.count)
+        for (index, bytes, elements) in large {
+            node.noteBigKey(
+                BigKeys.Entry(
+                    database: database,
+                    key: calls[index][1],
+                    row: Int(unit.rows[index]),
+                    bytes: bytes,
+                    elements: elements,
+                    microseconds: microseconds,
+                    time: wall
+                )
+            )
+        }
+    }
+}
+
+extension CommandContext {
+    /// The part of MEMORY DOCTOR about big keys, the largest first.
+    var bigKeysReport: String {
+        let entries = shard.node.bigKeys.filter(maySee).sorted { $0.bytes > $1.bytes }
+        guard !entries.isEmpty else {
+            return "No big key was read at this node. The limits are big-key-bytes and big-key-elements (CONFIG).\n"
+        }
+        let lines = entries.map { entry in
+            let command = table.commands[entry.row]
+            let elements = entry.elements > 0 ? " in \(entry.elements) elements" : ""
+            return """
+                 * \(RESPConnection.quoted(entry.key)) in database \(entry.database): \(command.name.uppercased()) \
+                returned \(entry.bytes) bytes\(elements) after \(entry.microseconds) microseconds, \
+                \((shard.wall - min(shard.wall, entry.time)) / 1000) s ago (large replies: \(entry.count)). \
+                Divide it into several keys, or \(CommandContext.advice(for: command.group)).
+
+                """
+        }
+        return "Big keys that were read at this node:\n" + lines.joined()
+    }
+
+    /// Names of keys often contain ids of sessions, so a user only sees those that it could read itself.
+    private func maySee(_ entry: BigKeys.Entry) -> Bool {
+        if user.allowsEverything { return true }
+        let (command, number) = table.ruled(entry.row, [])
+        return entry.key.count < BigKeys.keyBytes
+            && user.refusal(number, command, [Array(command.name.utf8), entry.key]) == nil
+    }
+
+    private static func advice(for group: Command.Group) -> String {
+        switch group {
+        case .string: "read it in ranges with GETRANGE"
+        case .hash: "read it with HSCAN or HMGET"
+        case .list: "read it in short ranges with LRANGE"
+        case .set: "read it with SSCAN"
+        case .sortedSet: "read it with ZSCAN, or with ZRANGE and LIMIT"
+        case .stream: "read it with XRANGE and COUNT, and trim it with MAXLEN"
+        default: "ask for less of it at a time"
+        }
+    }
+}
