@@ -14,7 +14,7 @@
 
 /// The output side of an edge: which frames go to which connection in this turn, and which connections have to be
 /// flushed at its end. Connections are named by the slots of their sessions. The tables are flat, so that a message for
-/// a thousand connections touches three arrays and no objects.
+/// a thousand connections touches two arrays and no objects.
 ///
 /// What becomes of a frame that a connection cannot take is the edge's business, because the protocols differ in that.
 ///
@@ -78,17 +78,32 @@ public struct Delivery<Frame: SharedFrame> {
         if !refused.isEmpty { refused.removeAll(keepingCapacity: true) }
         // The number of the message's frame in each form, or -1 if it was not needed yet.
         var frames = SIMD8<Int32>(repeating: -1)
+        // Neighbours nearly always have the same list and form. The tree is asked once for each such run of lanes.
+        var run: (form: UInt8, from: FrameList, to: FrameList?, lanes: Int32) = (.max, .empty, nil, 0)
         var served = 0
         for slot in slots where Int(slot) < lanes.count {
-            let lane = lanes[Int(slot)]
+            var lane = lanes[Int(slot)]
             guard lane.isDirect else {
                 if lane.isOpen { refused.append(slot) }
                 continue
             }
-            let form = Int(lane.form & 7)
-            if frames[form] < 0 { frames[form] = tree.add(encode(lane.form)) }
-            if add(frames[form], to: slot) { served += 1 } else { refused.append(slot) }
+            if lane.list != run.from || lane.form != run.form {
+                if let list = run.to { tree.move(users: run.lanes, from: run.from, to: list) }
+                let form = Int(lane.form & 7)
+                if frames[form] < 0 { frames[form] = tree.add(encode(lane.form)) }
+                run = (lane.form, lane.list, extended(lane.list, by: frames[form]), 0)
+            }
+            guard let list = run.to else {
+                refused.append(slot)
+                continue
+            }
+            if !lane.isDirty { dirty.append(slot) }
+            (lane.list, lane.isDirty) = (list, true)
+            lanes[Int(slot)] = lane
+            run.lanes &+= 1
+            served &+= 1
         }
+        if let list = run.to { tree.move(users: run.lanes, from: run.from, to: list) }
         return served
     }
 
@@ -97,18 +112,20 @@ public struct Delivery<Frame: SharedFrame> {
 
     /// Adds a frame to the list of one connection. Returns false if its lane does not take it.
     @inlinable public mutating func give(_ frame: Frame, to slot: UInt32) -> Bool {
-        Int(slot) < lanes.count && lanes[Int(slot)].isDirect && add(tree.add(frame), to: slot)
-    }
-
-    @inlinable @inline(__always)
-    mutating func add(_ frame: Int32, to slot: UInt32) -> Bool {
+        guard Int(slot) < lanes.count, lanes[Int(slot)].isDirect else { return false }
         let old = lanes[Int(slot)].list
-        let new = tree.child(of: old, with: frame)
-        guard old.isEmpty || tree[new].bytes <= maxBytes && Int(tree[new].count) <= maxFrames else { return false }
-        tree.moveUser(from: old, to: new)
-        lanes[Int(slot)].list = new
+        guard let list = extended(old, by: tree.add(frame)) else { return false }
+        tree.move(users: 1, from: old, to: list)
+        lanes[Int(slot)].list = list
         mark(slot)
         return true
+    }
+
+    /// Returns the list with this frame at its end, or nil if that exceeds the limits.
+    @inlinable @inline(__always)
+    mutating func extended(_ list: FrameList, by frame: Int32) -> FrameList? {
+        let child = tree.child(of: list, with: frame)
+        return list.isEmpty || tree[child].bytes <= maxBytes && Int(tree[child].count) <= maxFrames ? child : nil
     }
 
     // MARK: Lists

@@ -10,6 +10,9 @@ public struct FrameList: Equatable, Sendable {
 
     @inlinable init(node: Int32) { self.node = node }
 
+    /// Returns true if both name the same list.
+    @inlinable public static func == (left: FrameList, right: FrameList) -> Bool { left.node == right.node }
+
     /// The list without frames.
     @inlinable public static var empty: FrameList { FrameList(node: 0) }
     /// True if the list has no frames.
@@ -75,12 +78,12 @@ public struct FrameList: Equatable, Sendable {
         return child
     }
 
-    /// Notes that a connection has gone from one list to another.
+    /// Notes that connections have gone from one list to another.
     @inlinable @inline(__always)
-    mutating func moveUser(from old: FrameList, to new: FrameList) {
+    mutating func move(users: Int32, from old: FrameList, to new: FrameList) {
         // Most connections come from the empty list, whose users nobody asks for.
-        if !old.isEmpty { nodes[Int(old.node)].users &-= 1 }
-        nodes[Int(new.node)].users &+= 1
+        if !old.isEmpty { nodes[Int(old.node)].users -= users }
+        nodes[Int(new.node)].users += users
     }
 
     @inlinable mutating func frames(of list: FrameList) -> [Frame] {

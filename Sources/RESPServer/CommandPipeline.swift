@@ -163,6 +163,8 @@ struct CommandPipeline {
     /// True if a script of the gathered unit has brought the limits of channels.
     var unitHasLimits: Bool { builder.hasLimits }
 
+    /// Inlined, because the optimizer copies the whole pipeline for a call.
+    @inline(__always)
     func isUnitFull(for command: ParsedCommand, _ budget: FlightBudget) -> Bool {
         builder.isFull(for: command.ranges, budget)
     }

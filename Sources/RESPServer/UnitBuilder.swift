@@ -32,6 +32,9 @@ struct Unit {
 /// Gathers commands into a unit. It uses the memory of an earlier unit again, so that a GET allocates nothing here.
 struct UnitBuilder {
     private var writer: KeyUnitWriter?
+    /// The size of what `writer` has. If the getters here called the writer, the optimizer would copy the whole
+    /// pipeline for each of them.
+    private var size = 0
     private var rows: [UInt16] = []
     private var memory: [UInt8] = []
     private var ticket: UInt64 = 0
@@ -43,15 +46,13 @@ struct UnitBuilder {
 
     var isEmpty: Bool { writer == nil }
 
-    // `writer` is never bound to a name here, because a second reference would copy the bytes at the next command.
-
     /// What the unit will take of the `FlightBudget`.
-    var cost: Int { isEmpty ? 0 : writer!.byteCount + Unit.overhead }
+    var cost: Int { isEmpty ? 0 : size + Unit.overhead }
 
     /// Returns true if a command with these arguments needs another unit. One that may block stays alone in its own.
+    @inline(__always)
     func isFull(for arguments: [Range<Int>], _ budget: FlightBudget) -> Bool {
-        ticket != 0 || writer!.count >= budget.unitCommands
-            || arguments.reduce(writer!.byteCount) { $0 + $1.count } >= budget.unitBytes
+        ticket != 0 || rows.count >= budget.unitCommands || arguments.reduce(size) { $0 + $1.count } >= budget.unitBytes
     }
 
     /// `room` is the expected size in bytes.
@@ -68,6 +69,7 @@ struct UnitBuilder {
     /// `rules` go before the arguments of a script.
     @inline(__always)
     mutating func add(_ command: ParsedCommand, database: Int, writes: Bool, rules: ScriptRules?) {
+        // `writer` is never bound to a name, because a second reference would copy the bytes.
         writer!.command(database: database, arguments: (rules?.arguments.count ?? 0) + command.ranges.count)
         if let rules {
             for argument in rules.arguments { argument.withUnsafeBytes { writer!.argument($0) } }
@@ -75,6 +77,7 @@ struct UnitBuilder {
         }
         for index in command.ranges.indices { writer!.argument(command[index]) }
         rows.append(UInt16(command.row))
+        size = writer!.byteCount
         if writes { isReadOnly = false }
     }
 

@@ -45,6 +45,16 @@ extension Delivery<Frame> {
         #expect(buffers[0].withUnsafeBytes { one in buffers[1].withUnsafeBytes { $0.baseAddress == one.baseAddress } })
     }
 
+    @Test("A list is shared only while several connections have exactly that list")
+    func users() {
+        var delivery = Delivery<Frame>()
+        for slot: UInt32 in 0..<4 { delivery.open(slot, form: 0) }
+        _ = delivery.spread(to: [0, 1, 2]) { _ in Frame("a") }
+        _ = delivery.spread(to: [1, 2, 3]) { _ in Frame("b") }
+        let lists = (0..<4).map { delivery.take($0) }
+        #expect(lists.map(delivery.isShared) == [false, true, true, false])
+    }
+
     @Test("A list takes its first frame whatever its size, and later ones within the limits")
     func limits() {
         var delivery = Delivery<Frame>(maxBytes: 4, maxFrames: 3)
