@@ -56,6 +56,12 @@ extension UnsafeMutableRawBufferPointer {
         UnsafeMutableRawBufferPointer(rebasing: self[offset..<offset + content.count])
             .copyMemory(from: UnsafeRawBufferPointer(content))
     }
+
+    @inline(__always)
+    func move(_ part: Range<Int>, by shift: Int) {
+        guard shift != 0, !part.isEmpty else { return }
+        put(BorrowedBytes(rebasing: assumingMemoryBound(to: UInt8.self)[part]), at: part.lowerBound + shift)
+    }
 }
 
 extension ByteWriter {
@@ -73,30 +79,25 @@ extension ByteReader {
     }
 }
 
+/// These keep the capacity close to the count. An array that grows by itself doubles, and a quarter of all memory would
+/// be empty.
 extension [UInt8] {
-    /// Makes a part of the array longer or shorter, and moves what is behind it. The caller then fills the part.
-    ///
-    /// The capacity stays close to the count. An array that grows by itself doubles, and a quarter of all memory would
-    /// be empty.
-    mutating func resize(_ part: Range<Int>, to length: Int) {
-        let shift = length - part.count
-        guard shift != 0 else { return }
-        let (old, new) = (count, count + shift)
-        if new > capacity { reserveCapacity(new + Swift.max(16, new / 8)) }
-        if shift > 0 { append(contentsOf: repeatElement(0, count: shift)) }
-        if part.upperBound < old {
-            withUnsafeMutableBytes { bytes in
-                let rest = bytes.baseAddress! + part.upperBound
-                (rest + shift).copyMemory(from: rest, byteCount: old - part.upperBound)
-            }
-        }
-        guard shift < 0 else { return }
-        removeLast(-shift)
-        if capacity > 512, new < capacity / 2 { trim() }
+    mutating func lengthen(by amount: Int) {
+        let wanted = count + amount
+        if wanted > capacity { reserveCapacity(wanted + Swift.max(16, wanted / 8)) }
+        append(contentsOf: repeatElement(0, count: amount))
     }
+
+    mutating func shorten(by amount: Int) {
+        removeLast(amount)
+        if capacity > 512, count < capacity / 2 { trim() }
+    }
+
+    /// True if no capacity is worth giving back.
+    var isTight: Bool { capacity <= count + 32 }
 
     /// Gives back the capacity that is not used.
     mutating func trim() {
-        if capacity > count + 32 { self = withUnsafeBufferPointer { [UInt8]($0) } }
+        if !isTight { self = withUnsafeBufferPointer { [UInt8]($0) } }
     }
 }

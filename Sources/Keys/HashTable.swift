@@ -296,9 +296,14 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
 
     mutating func append(_ key: [UInt8], _ hash: UInt64, next: Int32, _ content: Chunk.Content) {
         if count >> Self.chunkBits == chunks.count {
-            if count > 0 { chunks.change(chunks.count - 1) { $0.trim() } }
             // Only a table that expects more entries has more buckets than entries here.
-            chunks.append(Chunk(capacity: min(Self.chunkSize, max(0, heads.count - count))))
+            let expected = min(Self.chunkSize, max(0, heads.count - count))
+            // In a large table, the room for a whole chunk hardly counts.
+            let chunk =
+                chunks.count < 8
+                ? Chunk(capacity: expected)
+                : chunks.change(chunks.count - 1) { $0.successor(capacity: Self.chunkSize) }
+            chunks.append(chunk)
         }
         chunks.change(chunks.count - 1) { $0.append(key, UInt32(truncatingIfNeeded: hash), next: next, content) }
         count += 1

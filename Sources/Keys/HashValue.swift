@@ -142,7 +142,6 @@ package struct HashValue: ContainerValue {
         if deadlines.isEmpty {
             if deadline == 0 { return }
             deadlines = [Deadlines(seed: seed)]
-            pairs.detach()
         }
         deadlines[0][field] = deadline
         if deadlines[0].isEmpty { deadlines = [] }

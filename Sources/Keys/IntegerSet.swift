@@ -51,18 +51,18 @@ struct IntegerSet: Sendable {
             for index in 0..<count { wider.insert(self[index], at: index) }
             self = wider
         }
-        let width = bytes.width
+        let (width, end) = (bytes.width, bytes.size)
         let offset = PackedBytes.header + index * width
-        bytes.resize(offset..<offset, to: width)
-        bytes.write { bytes in
+        bytes.change(growth: width, count: count + 1) { bytes in
+            bytes.move(offset..<end, by: width)
             for step in 0..<width { bytes[offset + step] = UInt8(truncatingIfNeeded: number >> (8 * step)) }
         }
-        bytes.count += 1
     }
 
     mutating func remove(at index: Int) {
-        let offset = PackedBytes.header + index * bytes.width
-        bytes.resize(offset..<offset + bytes.width, to: 0)
-        bytes.count -= 1
+        let (width, end) = (bytes.width, bytes.size)
+        bytes.change(growth: -width, count: count - 1) { bytes in
+            bytes.move(PackedBytes.header + (index + 1) * width..<end, by: -width)
+        }
     }
 }

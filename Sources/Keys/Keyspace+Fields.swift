@@ -7,7 +7,7 @@ extension Keyspace {
         let first = databases[database].objects.nextDeadline(at: slot)
         guard first != 0, first <= now else { return 0 }
         // The value is taken out of the table, so that it changes in place.
-        var value = databases[database].objects.takeValue(at: slot)
+        var value = databases[database].objects.takeValue(at: slot, spare: &spare)
         guard case .hash(var held) = value else { preconditionFailure("only fields of hashes have deadlines") }
         value = .taken
         let bytes = costs.container(held.content)

@@ -38,6 +38,8 @@ package struct Keyspace: Sendable {
 
     /// The place of the last changed key. `touch` is usually called next, for the same key.
     private var lastChanged: Int32 = 0
+    /// The memory in which the last small value was changed. The next change then needs no allocation.
+    var spare = PackedBytes.unused
 
     /// Counts the changes of all keys. The `version` of a key is the count at its last change (WATCH).
     package internal(set) var version: UInt64 = 0
@@ -244,7 +246,7 @@ package struct Keyspace: Sendable {
         guard known != nil || creating else { return nil }
         let slot = known ?? databases[database].objects.insert(key, Object(version: version, usedAt: usedNow.field))
         // The value is taken out of the table. It then has no other reference, and changes in place.
-        var taken = databases[database].objects.takeValue(at: slot)
+        var taken = databases[database].objects.takeValue(at: slot, spare: &spare)
         if known == nil { taken = V(seed: containerSeed).wrapped }
         var change = ValueChange(isNew: known == nil)
         let costs = costs
@@ -304,6 +306,7 @@ package struct Keyspace: Sendable {
         }
         lastChanged = slot
         databases[database].objects.setValue(taken, at: slot)
+        if case .packed(let packed) = taken, packed.size <= PackedBytes.inlineMax { spare = packed }
         taken = .taken
         if change.deadline != change.deadlineBefore { databases[database].hashDeadlines[key] = change.deadline }
         if change.isNew {

@@ -150,12 +150,16 @@ struct Listpack: Sendable {
         if max(sizes.0, sizes.1) > 255, bytes.width == 1 { widen() }
         let (width, added) = (bytes.width, (first == nil ? 0 : 1) + (second == nil ? 0 : 1))
         let (begin, size) = read { (PackedBytes.header + $0.offset(range.lowerBound), $0.size(of: range)) }
-        var lengths = bytes.size - (count - range.lowerBound) * width
-        bytes.resize(lengths..<lengths + range.count * width, to: added * width)
-        bytes.resize(begin..<begin + size, to: sizes.0 + sizes.1)
-        lengths += sizes.0 + sizes.1 - size
-        bytes.write { bytes in
-            func put(_ element: BorrowedBytes, at offset: Int, length: Int) {
+        let (end, lengths) = (bytes.size, bytes.size - (count - range.lowerBound) * width)
+        let shift = sizes.0 + sizes.1 - size
+        let growth = shift + (added - range.count) * width
+        knownCount = UInt32(count + added - range.count)
+        bytes.change(growth: growth, count: count) { bytes in
+            // Two parts move: what is between the old elements and their lengths, and what is behind those.
+            if shift <= 0 { bytes.move(begin + size..<lengths, by: shift) }
+            bytes.move(lengths + range.count * width..<end, by: growth)
+            if shift > 0 { bytes.move(begin + size..<lengths, by: shift) }
+            @inline(__always) func put(_ element: BorrowedBytes, at offset: Int, length: Int) {
                 bytes.put(element, at: offset)
                 if width == 1 {
                     bytes[length] = UInt8(element.count)
@@ -163,18 +167,14 @@ struct Listpack: Sendable {
                     bytes.storeBytes(of: element.count, toByteOffset: length, as: Int.self)
                 }
             }
-            if let first { put(first, at: begin, length: lengths) }
-            if let second { put(second, at: begin + sizes.0, length: lengths + width) }
+            if let first { put(first, at: begin, length: lengths + shift) }
+            if let second { put(second, at: begin + sizes.0, length: lengths + shift + width) }
         }
-        guard added != range.count else { return }
-        knownCount = UInt32(count + added - range.count)
-        bytes.count = count
     }
 
     private mutating func widen() {
         let (count, lengths) = (count, bytes.size - count)
-        bytes.resize(bytes.size..<bytes.size, to: 7 * count)
-        bytes.write { bytes in
+        bytes.change(growth: 7 * count, count: count) { bytes in
             for index in (0..<count).reversed() {
                 bytes.storeBytes(of: Int(bytes[lengths + index]), toByteOffset: lengths + 8 * index, as: Int.self)
             }
@@ -190,8 +190,6 @@ struct Listpack: Sendable {
         }
     }
 
-    /// See `PackedBytes.detach`.
-    mutating func detach() { bytes.detach() }
     /// See `PackedBytes.trim`.
     mutating func trim() { bytes.trim() }
 }

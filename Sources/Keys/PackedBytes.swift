@@ -2,7 +2,7 @@
 /// `IntegerSet` keeps there. The layout is never written to a disk or sent.
 ///
 /// Up to `inlineMax` bytes have no allocation at all, because a database stores them next to their key. A command then
-/// reads them through a window onto the array of the key's chunk, and copies them out at its first change.
+/// reads them through a window onto the array of the key's chunk, or changes a copy that it puts back.
 package struct PackedBytes: Sendable {
     enum Kind: UInt8 {
         case list
@@ -28,12 +28,12 @@ package struct PackedBytes: Sendable {
     private init(storage: [UInt8]) { self.storage = storage }
 
     init(_ kind: Kind, seed: UInt64, capacity: Int = inlineMax) {
-        storage = [UInt8](unsafeUninitializedCapacity: capacity) { bytes, count in
-            let bytes = UnsafeMutableRawBufferPointer(bytes)
+        storage = []
+        storage.reserveCapacity(capacity)
+        storage.append(contentsOf: repeatElement(0, count: PackedBytes.header))
+        write { bytes in
             bytes[0] = kind.rawValue | 1 << 4
-            bytes.storeBytes(of: 0, toByteOffset: 1, as: UInt32.self)
             bytes.storeBytes(of: seed, toByteOffset: 5, as: UInt64.self)
-            count = PackedBytes.header
         }
     }
 
@@ -43,10 +43,12 @@ package struct PackedBytes: Sendable {
         length = UInt16(window.count)
     }
 
-    /// Returns true if these are the very bytes at this place, so that nobody has changed them.
-    func isWindow(_ window: Range<Int>, onto other: [UInt8]) -> Bool {
-        guard start == window.lowerBound, length == window.count, length != 0 else { return false }
-        return storage.withUnsafeBytes { mine in other.withUnsafeBytes { $0.baseAddress == mine.baseAddress } }
+    /// Becomes a copy of an inline value, in the memory that it already has if possible.
+    mutating func assign(_ bytes: BorrowedBytes) {
+        precondition(length == 0)
+        storage.removeAll(keepingCapacity: true)
+        if storage.capacity < PackedBytes.inlineMax { storage.reserveCapacity(PackedBytes.inlineMax) }
+        storage.append(contentsOf: bytes)
     }
 
     // MARK: Reading
@@ -72,43 +74,33 @@ package struct PackedBytes: Sendable {
     }
 
     /// The number of elements.
-    var count: Int {
-        get { read { Int($0.load(UInt32.self, at: 1)) } }
-        set { write { $0.storeBytes(of: UInt32(newValue), toByteOffset: 1, as: UInt32.self) } }
-    }
+    var count: Int { read { Int($0.load(UInt32.self, at: 1)) } }
 
     /// The seed of the hash table that the value becomes when it grows.
     var seed: UInt64 { read { $0.load(UInt64.self, at: 5) } }
 
     // MARK: Change
 
-    /// Copies the bytes out of their chunk. A window that outlived its command would keep all of the chunk alive.
-    mutating func detach() {
-        guard length != 0 else { return }
-        let copy = read { bytes in
-            [UInt8](unsafeUninitializedCapacity: bytes.count + 48) { copy, count in
-                UnsafeMutableRawBufferPointer(copy).put(bytes, at: 0)
-                count = bytes.count
-            }
-        }
-        self = PackedBytes(storage: copy)
-    }
-
-    /// See `Array.resize`.
-    mutating func resize(_ part: Range<Int>, to length: Int) {
-        detach()
-        storage.resize(part, to: length)
-    }
-
     @inline(__always)
-    mutating func write(_ body: (UnsafeMutableRawBufferPointer) -> Void) {
-        detach()
+    private mutating func write(_ body: (UnsafeMutableRawBufferPointer) -> Void) {
+        precondition(length == 0, "a window is only for reading")
         storage.withUnsafeMutableBytes { body($0) }
+    }
+
+    /// Changes the size by `growth` bytes. `body` rearranges them, and has room for both the old and the new size.
+    @inline(__always)
+    mutating func change(growth: Int, count: Int, _ body: (UnsafeMutableRawBufferPointer) -> Void) {
+        if growth > 0 { storage.lengthen(by: growth) }
+        write { bytes in
+            body(bytes)
+            bytes.storeBytes(of: UInt32(count), toByteOffset: 1, as: UInt32.self)
+        }
+        if growth < 0 { storage.shorten(by: -growth) }
     }
 
     /// Gives back unused capacity, when nothing more is going to be added.
     mutating func trim() {
-        detach()
+        precondition(length == 0)
         storage.trim()
     }
 

@@ -157,7 +157,7 @@ struct StreamNode: Sendable {
         run.writeVarint(UInt64(count))
         run.writeBytes(wanted)
         let start = fields.count
-        fields.resize(start..<start, to: run.count)
+        fields.lengthen(by: run.count)
         run.bytes.withUnsafeBufferPointer { run in fields.withUnsafeMutableBytes { $0.put(run, at: start) } }
         lastRun = start
     }
@@ -243,16 +243,19 @@ private struct Draft {
 
     var bytes: BorrowedBytes { BorrowedBytes(rebasing: room[..<count]) }
 
+    @inline(__always)
     private mutating func byte(_ value: UInt8) {
         room[count] = value
         count &+= 1
     }
 
+    @inline(__always)
     mutating func raw(_ content: BorrowedBytes) {
         UnsafeMutableRawBufferPointer(room).put(content, at: count)
         count &+= content.count
     }
 
+    @inline(__always)
     mutating func varint(_ number: UInt64) {
         var rest = number
         while rest >= 0x80 {
@@ -279,6 +282,7 @@ private struct Draft {
         endLine()
     }
 
+    @inline(__always)
     mutating func endLine() {
         byte(13)
         byte(10)
@@ -302,7 +306,8 @@ extension BorrowedBytes {
     @inline(__always)
     fileprivate mutating func takeText() -> BorrowedBytes {
         let length = Int(takeVarint())
-        defer { self = part(length..<count) }
-        return part(0..<length)
+        let text = part(0..<length)
+        self = part(length..<count)
+        return text
     }
 }

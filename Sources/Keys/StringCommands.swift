@@ -447,7 +447,7 @@ extension Keyspace {
             store(database, key, .string(bytes))
             return result
         }
-        var taken = databases[database].objects.takeValue(at: slot)
+        var taken = databases[database].objects.takeValue(at: slot, spare: &spare)
         if case .string(let held) = taken { bytes = held } else { bytes = taken.stringBytes ?? [] }
         let bytesBefore = costs.value(taken)
         // `bytes` must be the only reference, so that the string changes in place.

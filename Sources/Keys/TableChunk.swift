@@ -24,8 +24,8 @@ package protocol TableChunk: Sendable {
     mutating func append(_ key: [UInt8], _ hash: UInt32, next: Int32, _ content: Content)
     mutating func removeLast() -> Entry
     mutating func replace(_ index: Int, with entry: Entry)
-    /// Gives back unused capacity, when the chunk is full.
-    mutating func trim()
+    /// Makes the chunk that follows this full one in a large table.
+    mutating func successor(capacity: Int) -> Self
 }
 
 /// Entries with an array for each key.
@@ -68,5 +68,5 @@ package struct EntryChunk<Value: Sendable>: TableChunk {
 
     package mutating func removeLast() -> Entry { entries.removeLast() }
     package mutating func replace(_ index: Int, with entry: Entry) { entries[index] = entry }
-    package mutating func trim() {}
+    package func successor(capacity: Int) -> EntryChunk { EntryChunk(capacity: capacity) }
 }

@@ -94,7 +94,8 @@ package protocol ContainerValue: Sendable {
     /// The estimated memory in bytes at feature levels 1 and 2, whose programs had an array for each element. Replicas
     /// evict by it, so it must never change. Cheap to compute.
     var byteEstimate: Int { get }
-    /// The same from level 3 on, where it is close to what the container takes. It only depends on what `encode` writes.
+    /// The same from level 3 on, where it is close to what the container takes. It only depends on what `encode`
+    /// writes.
     var footprint: Int { get }
     /// The earliest deadline of an element, or 0. Only the fields of hashes have deadlines.
     var nextDeadline: Int64 { get }
@@ -120,6 +121,7 @@ extension ContainerValue {
     static func wrap(_ box: Boxed<Self>) -> Value { box.content.packedBytes.map { .packed($0) } ?? value(of: box) }
 
     /// Changes this type's value in `value` in place. Returns nil if `value` holds another type.
+    @inline(__always)
     package static func change<R>(
         _ value: inout Value,
         _ body: (inout Self) throws(CommandError) -> R

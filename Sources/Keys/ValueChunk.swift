@@ -29,6 +29,10 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
     /// The `keyCount` of a key in `boxes`.
     private static var long: UInt8 { 255 }
 
+    /// How much a packed value may shrink and still keep its room. A queue that gains and loses an element, or a field
+    /// whose value varies in length, then moves nothing.
+    private static var paddingMax: Int { 24 }
+
     /// What the bytes of a value mean.
     fileprivate enum Form: UInt8 {
         case none
@@ -44,7 +48,7 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
         /// Where the key begins in `bytes`.
         var begin: UInt16
         var keyCount: UInt8
-        /// The form, `hasDeadline` and `isTaken`.
+        /// The form, `hasDeadline`, `isTaken` and `isPadded`.
         var flags: UInt8 = 0
         var fixed: Facts.Fixed
 
@@ -59,6 +63,11 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
         var isTaken: Bool {
             get { flags & 16 != 0 }
             set { flags = newValue ? flags | 16 : flags & ~16 }
+        }
+        /// True if unused bytes follow a packed value. The last of them is their number.
+        var isPadded: Bool {
+            get { flags & 32 != 0 }
+            set { flags = newValue ? flags | 32 : flags & ~32 }
         }
 
         var hasLongKey: Bool { keyCount == ValueChunk.long }
@@ -137,13 +146,18 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
     private func end(of index: Int) -> Int { index + 1 < rows.count ? Int(rows[index + 1].begin) : bytes.count }
     private func valueRange(_ index: Int) -> Range<Int> { rows[index].valueBegin..<end(of: index) }
 
+    private func packedRange(_ index: Int) -> Range<Int> {
+        let room = valueRange(index)
+        return room.lowerBound..<room.upperBound - (rows[index].isPadded ? Int(bytes[room.upperBound - 1]) : 0)
+    }
+
     func value(at index: Int) -> Value {
         let range = valueRange(index)
         return switch rows[index].form {
         case .none: .taken
         case .string: .string(bytes.withUnsafeBufferPointer { [UInt8]($0.part(range)) })
         case .integer: .integer(bytes.withUnsafeBufferPointer { $0.load(Int64.self, at: range.lowerBound) })
-        case .packed: .packed(PackedBytes(window: range, onto: bytes))
+        case .packed: .packed(PackedBytes(window: packedRange(index), onto: bytes))
         case .boxed: box(at: range.lowerBound)
         }
     }
@@ -160,6 +174,7 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
     mutating func setValue(_ value: Value, at index: Int) {
         let old = valueRange(index)
         rows[index].isTaken = false
+        rows[index].isPadded = false
         if rows[index].form == .boxed {
             guard value.isShort else { return boxes[Int(bytes[old.lowerBound])] = value }
             _ = removeBox(at: old.lowerBound)
@@ -175,7 +190,16 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
             string.withUnsafeBufferPointer { replace(old, of: index, with: $0) }
             rows[index].form = .string
         case .packed(let packed) where value.isShort:
-            if !packed.isWindow(old, onto: bytes) { packed.read { replace(old, of: index, with: $0) } }
+            let padding = old.count - packed.size
+            if (1...ValueChunk.paddingMax).contains(padding) {
+                bytes.withUnsafeMutableBytes { bytes in
+                    packed.read { bytes.put($0, at: old.lowerBound) }
+                    bytes[old.upperBound - 1] = UInt8(padding)
+                }
+                rows[index].isPadded = true
+            } else {
+                packed.read { replace(old, of: index, with: $0) }
+            }
             rows[index].form = .packed
         default:
             replace(old, of: index, number: addBox(value))
@@ -184,9 +208,18 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
     }
 
     /// Moves the value out, so that it can be changed in place. Until `setValue`, `isTaken` is true.
-    mutating func takeValue(at index: Int) -> Value {
+    ///
+    /// - Parameter spare: memory for the copy of a packed value. It is left empty if it is used.
+    mutating func takeValue(at index: Int, spare: inout PackedBytes) -> Value {
         rows[index].isTaken = true
         // Short values stay where they are. Most changes keep their length, and then nothing has to move.
+        if rows[index].form == .packed {
+            var packed = PackedBytes.unused
+            swap(&packed, &spare)
+            let range = packedRange(index)
+            bytes.withUnsafeBufferPointer { packed.assign($0.part(range)) }
+            return .packed(packed)
+        }
         guard rows[index].form == .boxed else { return value(at: index) }
         var taken: Value? = .taken
         swap(&taken, &boxes[Int(bytes[rows[index].valueBegin])])
@@ -300,7 +333,19 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
         if let value = entry.boxed { bytes[rows[index].valueBegin] = addBox(value) }
     }
 
-    package mutating func trim() { bytes.trim() }
+    /// The new chunk gets the room in which this one has grown. If each grew by itself, the steps would leave holes in
+    /// the heap that take a tenth as much memory as the keys.
+    package mutating func successor(capacity: Int) -> ValueChunk {
+        var next = ValueChunk(capacity: capacity)
+        if bytes.isTight {
+            next.bytes.reserveCapacity(bytes.count)
+        } else {
+            next.bytes = bytes
+            bytes.trim()
+            next.bytes.removeAll(keepingCapacity: true)
+        }
+        return next
+    }
 
     private mutating func replace(_ old: Range<Int>, of index: Int, number: some BitwiseCopyable) {
         withUnsafeBytes(of: number) { replace(old, of: index, with: $0.assumingMemoryBound(to: UInt8.self)) }
@@ -310,7 +355,10 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
     private mutating func replace(_ old: Range<Int>, of index: Int, with new: BorrowedBytes) {
         let shift = new.count - old.count
         if shift != 0 {
-            bytes.resize(old, to: new.count)
+            let end = bytes.count
+            if shift > 0 { bytes.lengthen(by: shift) }
+            if old.upperBound < end { bytes.withUnsafeMutableBytes { $0.move(old.upperBound..<end, by: shift) } }
+            if shift < 0 { bytes.shorten(by: -shift) }
             precondition(bytes.count <= UInt16.max)
             rows.withUnsafeMutableBufferPointer { rows in
                 for later in index + 1..<rows.count { rows[later].begin &+= UInt16(truncatingIfNeeded: shift) }

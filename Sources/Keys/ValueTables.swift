@@ -41,7 +41,9 @@ extension HashTable where Chunk == ObjectChunk {
         change(slot) { chunk, index in chunk.setValue(value, at: index) }
     }
 
-    mutating func takeValue(at slot: Int32) -> Value { change(slot) { chunk, index in chunk.takeValue(at: index) } }
+    mutating func takeValue(at slot: Int32, spare: inout PackedBytes) -> Value {
+        change(slot) { chunk, index in chunk.takeValue(at: index, spare: &spare) }
+    }
 
     func isTaken(at slot: Int32) -> Bool { read(slot) { chunk, index in chunk.isTaken(at: index) } }
     func valueBytes(at slot: Int32, _ costs: MemoryCosts) -> Int {

@@ -12,7 +12,7 @@ import Testing
 
     /// Short and long keys, some of which begin alike.
     private func key(_ number: UInt64) -> [UInt8] {
-        let name = Array("key:\(number % 40)".utf8)
+        let name = Array("key:\(number % 400)".utf8)
         return name + [UInt8](repeating: UInt8(number % 7), count: Int(number % 11 == 0 ? 200 : number % 5 * 9))
     }
 
@@ -51,7 +51,7 @@ import Testing
         var model: [[UInt8]: Model] = [:]
         var copies: [(ObjectTable, [[UInt8]: Model])] = []
         for step in 0..<6000 {
-            let key = key(random.below(step / 1000 % 2 == 0 ? 400 : 60))
+            let key = key(random.below(step / 1000 % 2 == 0 ? 1500 : 60))
             let version = UInt64(step) << 28
             let deadline = random.chance(1, in: 2) ? 0 : Int64(step + 1)
             switch (table.find(key), random.below(4)) {
@@ -59,7 +59,8 @@ import Testing
                 table.remove(at: slot)
                 model[key] = nil
             case (let slot?, 1):
-                var taken = table.takeValue(at: slot)
+                var spare = PackedBytes.unused
+                var taken = table.takeValue(at: slot, spare: &spare)
                 #expect(text(taken) == model[key]?.value && table.isTaken(at: slot))
                 taken = .string((taken.stringBytes ?? []) + [1, 2, 3])
                 table.setValue(taken, at: slot)
