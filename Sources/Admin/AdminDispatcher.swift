@@ -65,7 +65,7 @@ package struct AdminDispatcher: Sendable {
         case "/undrain": return outcome(await routes.undrain())
         case "/clients", "/disconnect":
             guard let clients = routes.clients else {
-                return refusal(409, "in Redis mode, a node does not reach the others' clients")
+                return refusal(404, "no such path")
             }
             return outcome(await clients(request.isPost, parameters))
         case "/metrics": return reply(200, await routes.metrics(), type: PrometheusText.contentType)

@@ -18,6 +18,7 @@ struct AdminHandler: Sendable {
     let access: AdminAccess
     /// Nil: commands are only in the node's log.
     let audit: AuditLog?
+    var auditsReads = false
     let logger: Logger
 
     /// `request` is the id of the request.
@@ -30,19 +31,22 @@ struct AdminHandler: Sendable {
         let time = Timestamp(Date().timeIntervalSince1970 * 1000)
         let sender = access.sender(head, client.certificate, at: time)
         let reply = await answer(head, body, sender.right)
-        guard head.method == .post else { return reply }
         // Without the body, which may have a key.
         let target = AdminHandler.target(head)
-        logger.notice(
-            "command of an operator",
-            metadata: [
-                "command": "\(target)", "client": "\(client.address)", "request": "\(request)",
-                "status": "\(reply.status)",
-            ]
-        )
+        let isCommand = head.method == .post
+        guard isCommand || auditsReads && AdminHandler.need(target, isPost: false) > .monitor else { return reply }
+        if isCommand {
+            logger.notice(
+                "command of an operator",
+                metadata: [
+                    "command": "\(target)", "client": "\(client.address)", "request": "\(request)",
+                    "status": "\(reply.status)",
+                ]
+            )
+        }
         let isStranger = reply.status == 401
         let what = isStranger ? String(target.prefix(200)) : target
-        var entry = AuditLog.Entry(.command, what: what, client: client.address)
+        var entry = AuditLog.Entry(isCommand ? .command : .query, what: what, client: client.address)
         // A wrong user may be a password in the wrong place.
         if !isStranger { entry.user = sender.user }
         entry.request = request
@@ -57,6 +61,11 @@ struct AdminHandler: Sendable {
         return target
     }
 
+    private static func need(_ target: String, isPost: Bool) -> AdminAccess.Right {
+        let inner = AdminDispatcher.forwarded(target)?.target ?? target
+        return AdminAccess.need(isPost: isPost, path: AdminDispatcher.parts(of: inner).path)
+    }
+
     private func answer(_ head: HTTPRequestHead, _ body: [UInt8], _ right: AdminAccess.Right) async -> AdminReply {
         let target = AdminHandler.target(head)
         let isPost = head.method == .post
@@ -68,8 +77,7 @@ struct AdminHandler: Sendable {
         if isPost, head.fields.first("origin") != nil {
             return dispatcher.refusal(403, "commands are not taken from web pages")
         }
-        let inner = AdminDispatcher.forwarded(target)?.target ?? target
-        guard right >= AdminAccess.need(isPost: isPost, path: AdminDispatcher.parts(of: inner).path) else {
+        guard right >= AdminHandler.need(target, isPost: isPost) else {
             switch right {
             case .monitor:
                 return dispatcher.refusal(401, "this needs admin.password, or the token or certificate of an operator")

@@ -68,6 +68,7 @@ package actor AdminService {
     private let routes: AdminRoutes
     private let access: AdminAccess
     private let audit: AuditLog?
+    private let auditsReads: Bool
     private let security: Security?
     private let logger: Logger
     private var running: (listener: any Channel, clients: AdminClients)?
@@ -79,6 +80,7 @@ package actor AdminService {
         routes: AdminRoutes,
         access: AdminAccess = AdminAccess(),
         audit: AuditLog? = nil,
+        auditsReads: Bool = false,
         security: Security? = nil,
         logger: Logger
     ) {
@@ -87,6 +89,7 @@ package actor AdminService {
         self.routes = routes
         self.access = access
         self.audit = audit
+        self.auditsReads = auditsReads
         self.security = security
         self.logger = logger
     }
@@ -98,6 +101,7 @@ package actor AdminService {
             dispatcher: AdminDispatcher(routes),
             access: access,
             audit: audit,
+            auditsReads: auditsReads,
             logger: logger
         )
         let clients = AdminClients(limit: AdminService.connectionsMax)

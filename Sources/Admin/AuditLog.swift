@@ -16,6 +16,8 @@ package final class AuditLog: @unchecked Sendable {
         package enum Subject: String, Sendable {
             /// A command to the admin port.
             case command
+            /// A request to the admin port that only reads.
+            case query
             /// A change of Redis users.
             case acl
             /// A message to an audited room.

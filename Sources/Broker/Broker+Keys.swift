@@ -53,7 +53,7 @@ extension Broker {
         guard keyPartition < settings.keyPartitions, let relay = context.relays[keys: partition],
             relay.owner == settings.node, let owner = keyOwner(partition)
         else { return nil }
-        return owner.readAlone(unit, from: relay.id)
+        return owner.readAtOnce(unit, from: relay.id, clock: directLog)
     }
 
     /// Writes and runs a unit at once if this shard owns the keys, no other node has a copy of them, and nothing else

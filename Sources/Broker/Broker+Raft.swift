@@ -7,6 +7,7 @@ import Rooms
 /// Drives the Raft groups: puts the work of each `Ready` into the outbox, and applies committed entries.
 extension Broker {
     func pump(_ replica: Replica) {
+        replica.raft.advance(to: now)
         if replica.raft.role == .leader { replica.owner?.propose() }
         while replica.raft.takeReadyIfAny(into: &replica.ready) {
             process(replica)
@@ -33,7 +34,7 @@ extension Broker {
         }
         // A damaged replica applies nothing: the start of its log may be missing, and a snapshot will replace all of
         // it.
-        if !replica.ready.committed.isEmpty, !replica.isFaulty { apply(replica) }
+        if !replica.ready.committed.isEmpty, !replica.isFaulty { apply(replica.ready.committed, to: replica) }
         replica.owner?.serveReads(replica.ready.readStates)
         for read in replica.ready.logReads { readLog(replica, read) }
         for node in replica.ready.snapshotNeeded { sendSnapshot(of: replica, to: node) }
@@ -149,27 +150,61 @@ extension Broker {
 
     // MARK: Apply
 
-    private func apply(_ replica: Replica) {
-        defer {
-            replica.roomOwner?.effects.removeAll(keepingCapacity: true)
-            replica.keyOwner?.effects.removeAll(keepingCapacity: true)
-        }
-        var sawOwnTerm = false
-        for entry in replica.ready.committed {
-            replica.saver.noteApplied(bytes: entry.data.count)
-            if entry.term == replica.raft.term { sawOwnTerm = true }
+    /// Applies committed entries, up to one that is slow. Raft hands out no more until all of them are applied.
+    private func apply(_ entries: [Entry], to replica: Replica) {
+        let keys = replica.keyOwner
+        var count = 0
+        for entry in entries {
+            if let keys, keys.mustWait(entry) { break }
             do throws(DecodeError) {
                 try apply(entry, to: replica)
             } catch {
                 return replica.fail(at: entry.index, "\(entry.kind): \(error)")
             }
+            replica.saver.noteApplied(bytes: entry.data.count)
+            count += 1
         }
-        guard let last = replica.ready.committed.last else { return }
+        if count > 0 { applied(upTo: entries[count - 1], replica) }
+        guard let keys, count < entries.count else { return }
+        keys.slow.entries = Array(entries[count...])
+        if !keys.slow.isBusy { keys.begin(slow: .committed(keys.slow.entries.removeFirst())) }
+    }
+
+    private func applied(upTo last: Entry, _ replica: Replica) {
         replica.raft.onApplied(last.index)
         guard let owner = replica.owner else { return }
         let isAnswered = owner.answersEarly
-        if sawOwnTerm, replica.raft.role == .leader, !owner.isServing { beginServing(replica, owner) }
+        if !owner.isServing, last.term == replica.raft.term, replica.raft.role == .leader {
+            beginServing(replica, owner)
+        }
         if owner.isServing, !isAnswered { owner.tellEffects() }
+        replica.roomOwner?.effects.removeAll(keepingCapacity: true)
+        replica.keyOwner?.effects.removeAll(keepingCapacity: true)
+    }
+
+    /// The answer to `.runSlowCommand`. Quick reads go next, and slow reads and entries take turns, so that whoever
+    /// repeats a slow command does not keep the partition for itself.
+    package func onSlowCommandDone(_ command: SlowCommand) {
+        guard let replica = context.replicas[command.group], let keys = replica.keyOwner, keys.slow.running === command
+        else { return outbox.storage.append(.free(Garbage(command.takeState()))) }
+        if keys.adopt(command) {
+            if let failure = command.failure {
+                return replica.fail(at: keys.withKeys { $0.applied }, "command: \(failure)")
+            }
+            keys.answer(command)
+            if case .committed(let entry) = command.work {
+                replica.saver.noteApplied(bytes: entry.data.count)
+                applied(upTo: entry, replica)
+            }
+        }
+        keys.serveQuickReads()
+        if case .read = command.work {} else { keys.beginSlowRead() }
+        var entries: [Entry] = []
+        swap(&entries, &keys.slow.entries)
+        if !replica.isFaulty { apply(entries, to: replica) }
+        keys.runAhead()
+        keys.beginSlowRead()
+        replica.mark()
     }
 
     private func apply(_ entry: Entry, to replica: Replica) throws(DecodeError) {
@@ -186,9 +221,7 @@ extension Broker {
             case .control: try applyControl(entry)
             case .rooms(let owner):
                 try owner.state.apply(index: entry.index, data: entry.data, into: &owner.effects)
-            case .keys(let owner):
-                try owner.state.apply(index: entry.index, data: entry.data, into: &owner.effects)
-                owner.tellChanges(by: entry.data)
+            case .keys(let owner): try owner.apply(entry)
             }
         }
     }
@@ -344,7 +377,7 @@ extension Broker {
             restored: restored,
             // See `SnapshotSender.mayRepair`.
             mayLackEnd: context.doubt == .all && transfer.descriptor.term < status.term,
-            settings: replica.group == .control ? settings.controlRaft : settings.dataRaft,
+            settings: settings.raft(of: replica.group),
             seed: context.random.next()
         )
         replaceState(replica, transfer.descriptor)

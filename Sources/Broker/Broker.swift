@@ -193,6 +193,7 @@ package final class Broker: PeerMessageRouter {
             if now - nextRaftTick > settings.raftTick * 4 { nextRaftTick = now }
             for replica in context.replicas.all {
                 replica.raft.holdsBack = holdsBack(replica)
+                replica.raft.takesLeases = featureLevel >= 3
                 if replica.raft.leader == nil { replica.raft.excused = formerVoters(of: replica) }
                 replica.raft.tick()
                 replica.mark()
@@ -214,6 +215,7 @@ package final class Broker: PeerMessageRouter {
         }
         for replica in context.replicas.all {
             campaignIfDue(replica)
+            if replica.raft.sendDeferred() { replica.mark() }
             housekeep(replica)
             if syncs > 0, nextSync <= now, replica.receiver.ask() {
                 syncs -= 1
@@ -528,6 +530,11 @@ package final class Broker: PeerMessageRouter {
         if case .timeoutNow = message.body { leaderships.noteGiver(node, of: replica) }
         replica.raft.step(message)
         if before == nil, replica.raft.leader != nil { replica.campaignAt = nil }
+        // The candidate of a better rank lacks entries, so there is no point in waiting for it.
+        if replica.campaignAt != nil, replica.raft.role == .follower, replica.raft.outranks(message) {
+            replica.campaignAt = now
+            campaignIfDue(replica)
+        }
         replica.mark()
     }
 
@@ -669,29 +676,4 @@ package final class Broker: PeerMessageRouter {
         hub.publishCounted(token, room: room, body: body)
         return nil
     }
-}
-
-/// Counters since the start. The shell reads them once a second.
-package struct BrokerCounters: Sendable {
-    package var publishesAccepted: UInt64 = 0
-    package var publishesRefused: UInt64 = 0
-    package var duplicates: UInt64 = 0
-    package var bestEffortPublishes: UInt64 = 0
-    package var scheduledPublishes: UInt64 = 0
-    /// The sum of the milliseconds by which they were proposed after their time.
-    package var scheduledLateness: UInt64 = 0
-    /// Connections and joins that the lifecycle room has not been told of.
-    package var visitsDropped: UInt64 = 0
-    package var fannedOut: UInt64 = 0
-    package var entriesProposed: UInt64 = 0
-    package var fetches: UInt64 = 0
-    package var gapsRepaired: UInt64 = 0
-    package var ownershipsWon: UInt64 = 0
-    package var snapshotsSent: UInt64 = 0
-    package var snapshotsInstalled: UInt64 = 0
-    package var streamsRestarted: UInt64 = 0
-    /// Key entries that were answered here, but were not known to be on a majority when the ownership was lost.
-    package var keyEntriesUnconfirmed: UInt64 = 0
-
-    package init() {}
 }

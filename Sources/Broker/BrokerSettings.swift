@@ -64,6 +64,9 @@ package struct BrokerSettings: Sendable {
 
     package var dataRaft = RaftSettings()
     package var controlRaft = RaftSettings()
+    /// How long the followers of a partition elect nobody after its owner has asked them for a read. This is no
+    /// setting of cluster.toml, because owners rely on what other nodes use. A failover may take this much longer.
+    package var leasePromise = Interval.milliseconds(20)
     /// The length of one Raft tick.
     package var raftTick = Interval.milliseconds(50)
     package var keepalive = Interval.milliseconds(100)
@@ -176,6 +179,8 @@ package struct BrokerSettings: Sendable {
     /// The memory limit for keys that this node's file asks for.
     package var keyMemory = MemoryLimit()
     package var keyCategories = KeyCategories()
+    /// A command on keys that visits this many elements runs on another thread. So many take a few milliseconds.
+    package var slowElements = 20_000
     /// False for a node that only shows what a backup contains. Its scheduled messages and its tables stay as they are.
     package var publishesByItself = true
     /// The highest feature level that this program supports.
@@ -196,8 +201,8 @@ package struct BrokerSettings: Sendable {
     /// - 1: the formats of version 0.1.0.
     /// - 2: rooms end, messages are moved within the log, and nodes pass on commands and exchange their clock readings.
     /// - 3: replicas that may lack something tell so when they vote, nodes report which copies are missing, the
-    ///   cluster agrees on the settings that have to be the same everywhere, owners know who is in their rooms, and
-    ///   messages can be scheduled.
+    ///   cluster agrees on the settings that have to be the same everywhere, owners know who is in their rooms,
+    ///   messages can be scheduled, and owners read by a lease.
     package static let supportedFeatureLevel: UInt16 = 3
 
     package enum KeyAck: Sendable {
@@ -213,6 +218,8 @@ package struct BrokerSettings: Sendable {
         case forgetProducers
         /// A new leader serves at once, and answers linearizable reads without asking a majority.
         case serveBeforeNoop
+        /// Followers vote although the owner still has its lease.
+        case breakPromise
     }
 
     package init(
@@ -243,6 +250,16 @@ extension BrokerSettings {
             answersKeysEarly: keyAck == .owner,
             digests: digests
         )
+    }
+
+    /// Entries of rooms go to all followers at once, because any of them may be the first to finish its sync.
+    func raft(of group: GroupID) -> RaftSettings {
+        guard let partition = group.partition else { return controlRaft }
+        var raft = dataRaft
+        raft.deferral = Int(partition.rawValue) < partitions ? .commits : .entries
+        raft.leasePromise = leasePromise
+        raft.breaksPromises = planted == .breakPromise
+        return raft
     }
 
     /// Makes a partition's state machine, either new or from a snapshot.

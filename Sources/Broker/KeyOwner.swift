@@ -8,7 +8,7 @@ import Raft
 import Rooms
 
 /// The owner of a partition of keys. It puts units of commands into the log and answers them when they are applied. It
-/// answers read-only units once a majority has confirmed that it still leads.
+/// answers read-only units while it has a lease, or once a majority has confirmed that it still leads.
 final class KeyOwner: Owner {
     /// A read-only unit.
     struct Read {
@@ -30,12 +30,17 @@ final class KeyOwner: Owner {
     private var batch: KeyBatchWriter?
     private var reads = ConfirmedReads<Read>()
     private var longReplies = LongReplies()
+    /// Empty between reads. Keeps its memory.
+    private var probes = KeyProbes()
     /// Only with `keys.ack = "owner"`: a second state, which contains every entry that is written on this node. The
     /// owner answers from it before a majority has the entries. It is dropped when the ownership ends, and never
     /// becomes part of the replicated state.
     private var ahead: KeyPartition?
     /// Entries that are applied to `ahead` as soon as they are written here.
     private var unwritten: Deque<(index: LogIndex, data: [UInt8])> = []
+    /// The last entry that is written here.
+    private var written: LogIndex = 0
+    var slow = SlowLane()
     /// This ownership answers writes before a majority has them.
     private var answersAhead = false
     /// When to look next for a node that can take the keys over, because the agreed `keys.ack` has changed.
@@ -96,6 +101,7 @@ final class KeyOwner: Owner {
         context.counters.keyEntriesUnconfirmed += unconfirmed
         ahead = nil
         unwritten.removeAll()
+        written = 0
         isExpiring = false
         forgotten = []
         longReplies = LongReplies()
@@ -104,7 +110,7 @@ final class KeyOwner: Owner {
         for node in trackers { context.send(.keysChanged(doubt), to: node) }
         trackers = []
         state.gathersChanges = false
-        let waiting = reads.all + early.reads
+        let waiting = reads.all + early.reads + slow.endOwnership()
         reads = ConfirmedReads()
         early = EarlyUnits()
         // A relay repeats its request by itself. A hub's read is only known here, so it is passed on.
@@ -183,7 +189,8 @@ final class KeyOwner: Owner {
     /// it, if anything is under way that this unit would have to wait for or could share a write with.
     func writeAlone(_ unit: [UInt8], from relay: KeyRelay, to log: any DirectLog) -> KeyOutcome? {
         guard batch == nil, !hasQueued, ahead == nil, trackers.isEmpty, !replica.isDirty, context.hold == nil,
-            hasAgreedLevel, let sequence = relay.nextIfEmpty, withState({ $0.remembersRelays })
+            hasAgreedLevel, let sequence = relay.nextIfEmpty, withState({ $0.remembersRelays }), !slow.isBusy,
+            !isSlow(unit: unit[...])
         else { return nil }
         let uses = withKeys { $0.takeUses() }
         var batch = newBatch(uses)
@@ -200,7 +207,7 @@ final class KeyOwner: Owner {
         replica.saver.noteApplied(bytes: entry.data.count)
         defer { effects.removeAll(keepingCapacity: true) }
         do throws(DecodeError) {
-            try state.apply(index: entry.index, data: entry.data, into: &effects)
+            try apply(entry)
         } catch {
             replica.fail(at: entry.index, "command: \(error)")
             return .unknown
@@ -213,21 +220,49 @@ final class KeyOwner: Owner {
         return outcome
     }
 
+    /// Applies a committed entry of commands.
+    func apply(_ entry: Entry) throws(DecodeError) {
+        try state.apply(index: entry.index, data: entry.data, into: &effects)
+        freeGarbage(of: &state)
+        tellChanges(by: entry.data)
+    }
+
     /// Applies the entries up to `index`, which are written on this node, to `ahead` and answers them. When they are
     /// committed, they are applied again to the replicated state.
-    func runAhead(written index: LogIndex) {
+    func runAhead(written index: LogIndex = 0) {
         guard !unwritten.isEmpty, isServing, replica.raft.role == .leader else { return }
+        written = max(written, index)
         defer { effects.removeAll(keepingCapacity: true) }
-        while let entry = unwritten.first, entry.index <= index {
+        while let entry = unwritten.first, entry.index <= written, !slow.isBusy {
             unwritten.removeFirst()
+            if withKeys({ $0.isSlow(entry: entry.data, limit: context.settings.slowElements) }) {
+                begin(slow: .ahead(index: entry.index, data: entry.data))
+                break
+            }
             do throws(DecodeError) {
                 try ahead?.apply(index: entry.index, data: entry.data, into: &effects)
             } catch {
                 return replica.fail(at: entry.index, "command: \(error)")
             }
+            withKeys(freeGarbage)
             tellChanges(by: entry.data)
         }
         tell(effects)
+    }
+
+    /// Answers a slow command whose state was adopted. The broker answers a committed entry, like all others.
+    func answer(_ command: SlowCommand) {
+        switch command.work {
+        case .committed(let entry):
+            freeGarbage(of: &state)
+            effects = command.effects
+            tellChanges(by: entry.data)
+        case .ahead(_, let data):
+            withKeys(freeGarbage)
+            tellChanges(by: data)
+            tell(command.effects)
+        case .read(let read, _): reply(command.outcome, to: read)
+        }
     }
 
     // MARK: Answers
@@ -402,18 +437,36 @@ final class KeyOwner: Owner {
     // MARK: Reads
 
     /// Runs a read-only unit at once if no other node can have taken the keys over. Returns nil otherwise.
-    func readAlone(_ unit: [UInt8], from relay: RelayID) -> KeyOutcome? {
-        guard replica.raft.leadsAlone, hasAgreedLevel else { return nil }
+    func readAtOnce(_ unit: [UInt8], from relay: RelayID, clock: (any DirectLog)?) -> KeyOutcome? {
+        guard !slow.isBusy, hasAgreedLevel, replica.raft.leadsAlone || holdsLease(clock), !isSlow(unit: unit[...])
+        else { return nil }
         meter.count(1, bytes: unit.count)
         context.busyNames.sample(unit: unit[...], partition)
         let time = time
-        return unit.withUnsafeBytes { unit in withKeys { try? $0.read(unit, from: relay, now: time) } }
+        return unit.withUnsafeBytes { unit in
+            withKeys { keys in
+                // Only a pipeline has several keys whose lookups could overlap.
+                if unit.count > 128, keys.isWorthProbing {
+                    keys.note(unit, in: &probes)
+                    keys.prefetch(&probes)
+                }
+                return try? keys.read(unit, from: relay, now: time)
+            }
+        }
+    }
+
+    private func holdsLease(_ clock: (any DirectLog)?) -> Bool {
+        guard let clock else { return false }
+        let certainty = replica.raft.useLease(at: clock.now)
+        if certainty == .renewing { replica.mark() }
+        return certainty != .none
     }
 
     /// Answers the read once a majority has confirmed that this replica still leads.
     func take(_ read: Read) {
         if read.unit.first == KeyUnit.Kind.part.rawValue { return reply(part(for: read), to: read.asker) }
-        guard reads.count + early.reads.count < context.settings.pendingFetches else {
+        if slow.isBusy, slow.contains(read) { return }
+        guard reads.count + early.reads.count + slow.reads.count < context.settings.pendingFetches else {
             switch read.asker {
             case .relay(let node, let token): context.send(reply(.busy, token), to: node)
             case .hub(let hub, let token): context.answer(token, .failure(.busy), to: hub)
@@ -456,31 +509,49 @@ final class KeyOwner: Owner {
     override func serveReads(_ answers: [ReadState]) {
         guard !reads.isEmpty else { return }
         reads.note(answers)
-        let ready = reads.takeReady(applied: replica.raft.appliedIndex)
-        var probes = KeyProbes()
-        for (place, row) in ready.enumerated() {
-            if place % KeyProbes.limit == 0 { prefetch(ready[place...].prefix(KeyProbes.limit), &probes) }
-            answer(row.read, confirmedAt: row.index)
+        guard !slow.isBusy else { return }
+        serveQuickReads()
+        beginSlowRead()
+    }
+
+    /// Answers the reads that are confirmed, and queues those that are slow.
+    func serveQuickReads() {
+        // Only the owner answers, and only what it has applied. So reads need not wait for entries that are committed
+        // behind a slow one, which may be slow as well.
+        let ready = reads.takeReady(applied: .max)
+        var probedTo = 0
+        for place in ready.indices {
+            if place == probedTo { probedTo = prefetch(ready[place...]) }
+            answer(ready[place].read, confirmedAt: ready[place].index)
         }
     }
 
-    private func prefetch(_ rows: ArraySlice<(read: Read, index: LogIndex)>, _ probes: inout KeyProbes) {
+    /// Prefetches the keys of the first reads. Returns the place of the next one.
+    private func prefetch(_ rows: ArraySlice<(read: Read, index: LogIndex)>) -> Int {
         withKeys { keys in
-            guard keys.isWorthProbing else { return }
-            for place in rows.indices { rows[place].read.unit.withUnsafeBytes { keys.note($0, in: &probes) } }
+            guard keys.isWorthProbing else { return rows.endIndex }
+            var place = rows.startIndex
+            while place < rows.endIndex, !probes.isFull {
+                rows[place].read.unit.withUnsafeBytes { keys.note($0, in: &probes) }
+                place += 1
+            }
             keys.prefetch(&probes)
+            return place
         }
     }
 
     private func answer(_ read: Read, confirmedAt index: LogIndex) {
         if let outcome = answerAsOwner(read, confirmedAt: index) { return reply(outcome, to: read.asker) }
+        guard !isSlow(unit: read.unit) else { return slow.reads.append(read) }
         // This node can decode what its own shim has encoded. A peer of another version may send a unit that it cannot
         // decode, and gets the outcome `.unknown`.
         let time = time
-        var outcome =
-            read.unit.withUnsafeBytes { unit in
-                withKeys { try? $0.read(unit, from: read.relay, now: time) }
-            } ?? .unknown
+        let outcome = read.unit.withUnsafeBytes { unit in withKeys { try? $0.read(unit, from: read.relay, now: time) } }
+        reply(outcome ?? .unknown, to: read)
+    }
+
+    private func reply(_ outcome: KeyOutcome, to read: Read) {
+        var outcome = outcome
         if case .relay(let node, let token) = read.asker, node != context.settings.node, !outcome.fitsFrame {
             if keep(outcome, as: LongReplies.Name(relay: read.relay, isRead: true, number: token)) {
                 outcome = .unknown
@@ -526,6 +597,8 @@ final class KeyOwner: Owner {
         case KeyUnit.Kind.replicas.rawValue:
             // With early answers, other replicas may lack writes that were already answered, so the owner reports none.
             guard ahead == nil else { return KeyOwner.number(0) }
+            // The client asks again, and has to wait no longer than necessary.
+            if replica.raft.sendDeferred() { replica.mark() }
             // Compares with the index at the time of the request. Under load, no replica has the entries committed
             // since.
             let peers = replica.raft.status().peers

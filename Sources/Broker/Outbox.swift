@@ -81,6 +81,10 @@ package enum StorageRequest: Sendable {
         index: LogIndex,
         decode: @Sendable () -> Result<SnapshotState, DecodeError>
     )
+    /// Call its `run` on another thread, then call `onSlowCommandDone`. Clients wait for it.
+    case runSlowCommand(SlowCommand)
+    /// Call its `free` on another thread. No reply.
+    case free(Garbage)
     /// Replace the replica with a leader's snapshot and log, then call `onSnapshotInstalled`.
     case installSnapshot(group: GroupID, descriptor: SnapshotDescriptor, state: [UInt8], entries: [Entry])
     /// Entries below `index` are no longer needed. No reply.

@@ -144,7 +144,9 @@ final class Replica {
     func replaceState(_ state: SnapshotState) {
         switch (kind, state) {
         case (.rooms(let owner), .rooms(let rooms)): owner.state = rooms
-        case (.keys(let owner), .keys(let keys)): owner.state = keys
+        case (.keys(let owner), .keys(let keys)):
+            owner.state = keys
+            owner.slow.stateWasReplaced()
         default: preconditionFailure("a snapshot of \(group) holds the state of another kind of group")
         }
     }

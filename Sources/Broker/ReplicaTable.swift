@@ -63,7 +63,7 @@ final class ReplicaTable {
                 membership: base,
                 restored: restored,
                 mayLackEnd: context.doubt >= (isKeys ? .keys : .all),
-                settings: group == .control ? context.settings.controlRaft : context.settings.dataRaft,
+                settings: context.settings.raft(of: group),
                 seed: context.random.next()
             ),
             state: state,

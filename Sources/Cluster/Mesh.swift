@@ -253,7 +253,8 @@ package final class Mesh: @unchecked Sendable {
         shard.setNeeds(.flush)
     }
 
-    private func flush() {
+    /// Sends what is queued. The end of the turn does so anyway.
+    package func flush() {
         // A failed write may end a link, and the handler of that event may add other links to the list.
         var index = 0
         while index < unflushed.count {

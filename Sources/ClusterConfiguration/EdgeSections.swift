@@ -42,6 +42,10 @@ extension ClusterConfiguration {
         package var auditLog = ""
         /// Another file, `auditLog` with the suffix `.rooms`, has who uses retained rooms.
         package var auditsRooms = true
+        /// The audit log also has the requests that only read.
+        package var auditsReads = false
+        /// So many of the largest rooms have a metric.
+        package var roomMetrics = 0
         /// With this size, another file is begun. So many of the earlier ones are kept.
         package var auditSize = 64 << 20
         package var auditFiles = 10
@@ -250,8 +254,10 @@ extension ClusterConfiguration.Admin {
             \.auditsRooms,
             "Add who publishes to and reads rooms of the class retained to another file, whose name ends with .rooms."
         ),
+        .boolean("audit_reads", \.auditsReads, "Also add requests that only read, except for health and metrics."),
         .size("audit_size", \.auditSize, 4096...(1 << 40), "Size at which the node begins another audit log."),
         .integer("audit_files", \.auditFiles, 1...1000, "Earlier audit logs that are kept."),
+        .integer("room_metrics", \.roomMetrics, 0...1000, "The largest rooms whose clients /metrics counts by name."),
         .choice(
             "log_level",
             \.logLevel,

@@ -215,6 +215,7 @@ extension Keyspace {
         let seed = random.next()
         let place = ScriptResultWriter.Place(function: function.name)
         let isReadOnly = isReadOnly || function.flags.contains(.noWrites)
+        defer { engine.noteRun(call, isFunction: true) }
         try run(engine, call.database, isReadOnly: isReadOnly, mayExceedMemory: true, place, &reply) {
             (run) throws(LuaError) in
             try engine.call(function.name, of: code, call, keys: Int(count), seed: seed, run)

@@ -104,3 +104,35 @@ package struct KeyBatchWriter {
         writer.write(tag.rawValue)
     }
 }
+
+extension KeyBatchWriter {
+    /// Visits the units of an entry.
+    static func forEachUnit(
+        in entry: UnsafeRawBufferPointer,
+        _ visit: (UnsafeRawBufferPointer) -> Void
+    ) throws(DecodeError) {
+        var reader = ByteReader(entry)
+        func readBytes() throws(DecodeError) -> UnsafeRawBufferPointer {
+            try reader.readRaw(count: try reader.readCount(limit: .max, "bytes"))
+        }
+        _ = (try reader.readByte(), try reader.readVarint(), try reader.read(UInt64.self))
+        while !reader.isAtEnd {
+            switch Tag(rawValue: try reader.readByte()) {
+            case .unit:
+                _ = try KeyPartition.readUnitHead(&reader)
+                visit(try readBytes())
+            case .begin: _ = try reader.read(UInt64.self)
+            case .expire, .housekeeping, .takeOver: break
+            case .forget: _ = try reader.readRaw(count: 8 * (try reader.readCount(limit: 1 << 20, "relays")))
+            case .uses:
+                for _ in 0..<(try reader.readCount(limit: 1 << 20, "keys")) {
+                    _ = (try reader.readVarint(), try readBytes())
+                }
+            case .memoryLimit: _ = try MemoryLimit(from: &reader)
+            case .level: _ = try reader.readVarint()
+            case .categories: _ = try KeyCategories(from: &reader)
+            case nil: return
+            }
+        }
+    }
+}

@@ -76,6 +76,7 @@ package struct KeyPartition: Sendable {
     ) throws(DecodeError) {
         precondition(index > applied, "entries are applied once, in order")
         applied = index
+        _ = takeGarbage()
         guard !data.isEmpty else { return }
         let outcome = data.withUnsafeBytes { raw -> Result<Void, DecodeError> in
             do throws(DecodeError) {
@@ -86,6 +87,13 @@ package struct KeyPartition: Sendable {
             }
         }
         try outcome.get()
+    }
+
+    /// Returns the large values that the last entry has removed, if there are any.
+    package mutating func takeGarbage() -> [Value]? {
+        guard !keyspace.garbage.isEmpty else { return nil }
+        defer { keyspace.garbage = [] }
+        return keyspace.garbage
     }
 
     /// True if there are streams of relays that may have to be forgotten, so that housekeeping is needed.
@@ -168,7 +176,7 @@ package struct KeyPartition: Sendable {
         return reader.position
     }
 
-    private static func readUnitHead(
+    static func readUnitHead(
         _ reader: inout ByteReader
     ) throws(DecodeError) -> (RelayID, sequence: UInt64, seen: UInt64) {
         (RelayID(rawValue: try reader.read(UInt64.self)), try reader.readVarint(), try reader.readVarint())

@@ -71,6 +71,8 @@ package struct Keyspace: Sendable {
     package var served: [ServedWaiter] = []
     /// Nil while nobody asks for the names of changed keys.
     var changes: KeyChanges?
+    /// Large values that were removed. Freeing them takes long, so the caller may do it elsewhere.
+    var garbage: [Value] = []
 
     /// What a database knows about a key, besides its value.
     package struct Object: Sendable {
@@ -340,7 +342,9 @@ package struct Keyspace: Sendable {
             databases[database].hashDeadlines[key] = nextDeadline
         }
         if let slot = known {
-            keyBytes += costs.value(value) - databases[database].objects.valueBytes(at: slot, costs)
+            let former = databases[database].objects.valueBytes(at: slot, costs)
+            if former >= Keyspace.garbageBytes { keepAsGarbage(database, at: slot) }
+            keyBytes += costs.value(value) - former
             let use = usedNow
             databases[database].objects.change(slot) { chunk, index in
                 chunk.setValue(value, at: index)
@@ -365,7 +369,9 @@ package struct Keyspace: Sendable {
     @discardableResult
     mutating func remove(_ database: Int, _ key: [UInt8]) -> Bool {
         guard let slot = find(database, key) else { return false }
-        keyBytes -= databases[database].objects.byteCount(at: slot, costs)
+        let bytes = databases[database].objects.byteCount(at: slot, costs)
+        keyBytes -= bytes
+        if bytes >= Keyspace.garbageBytes { keepAsGarbage(database, at: slot) }
         if databases[database].objects[slot].expiresAt != 0 { noteStaleDeadline(database, key) }
         if databases[database].objects.nextDeadline(at: slot) != 0 { databases[database].hashDeadlines[key] = 0 }
         databases[database].objects.remove(at: slot)
@@ -373,6 +379,15 @@ package struct Keyspace: Sendable {
         removals[Keyspace.removalBucket(database, key)] = version
         signalReady(database, key)
         return true
+    }
+
+    /// A value of this size has so many parts that it is worth another thread to free them.
+    private static let garbageBytes = 1 << 20
+
+    private mutating func keepAsGarbage(_ database: Int, at slot: Int32) {
+        let value = value(database, at: slot)
+        // A string is freed in one step.
+        if value.stringBytes == nil { garbage.append(value) }
     }
 
     /// Notes that a command has changed the value of `key`: WATCH sees a new version, and waiters are checked.

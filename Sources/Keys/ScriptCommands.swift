@@ -200,6 +200,7 @@ extension Keyspace {
         let seed = random.next()
         let isReadOnly = isReadOnly || flags?.contains(.noWrites) == true
         let place = ScriptResultWriter.Place(digest: script.digest)
+        defer { engine.noteRun(call, isFunction: false) }
         try run(engine, call.database, isReadOnly: isReadOnly, mayExceedMemory: flags != nil, place, &reply) {
             (run) throws(LuaError) in
             try engine.interpreter.run(

@@ -4,8 +4,8 @@ import Primitives
 /// What a keyspace runs scripts with: an interpreter and the compiled scripts. Nothing of it is replicated state, and
 /// clients cannot see what is in it.
 ///
-/// Copies of a keyspace share it. Only one of them may run scripts at a time; the copies that other threads encode as
-/// snapshots run none.
+/// Copies of a keyspace share it. Only one of them may run or judge scripts at a time; the copies that other threads
+/// encode as snapshots run none.
 final class ScriptEngine: @unchecked Sendable {
     /// What one script may use. So many instructions take about a second if most are for commands, and else less.
     /// A script that adds or removes a job of a queue needs some thousands.
@@ -34,6 +34,7 @@ final class ScriptEngine: @unchecked Sendable {
     var tellsCalls = false
     /// Limits what scripts may publish: encoded `ChannelLimits`.
     var channelLimits: [UInt8] = []
+    private(set) var history = ScriptHistory()
     /// The last rules, which most scripts share.
     private var lastCaller: (rules: ArraySlice<[UInt8]>, caller: ScriptCaller)?
     /// The last library that was used.
@@ -69,6 +70,11 @@ final class ScriptEngine: @unchecked Sendable {
         compiled[digest] = script
         compiledBytes += script.code.byteEstimate
         return script
+    }
+
+    /// Notes how long the script or function of this call has just taken.
+    func noteRun(_ call: Call, isFunction: Bool) {
+        history.note(call[1], instructions: (isFunction ? functionInterpreter : interpreter).usedInstructions)
     }
 
     // MARK: Functions

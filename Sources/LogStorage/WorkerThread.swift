@@ -3,7 +3,7 @@ import Glibc
 import Primitives
 
 /// A thread that can be joined.
-struct WorkerThread: @unchecked Sendable {
+package struct WorkerThread: @unchecked Sendable {
     // `@unchecked`: `pthread_t` is just a number on Linux.
     private let thread: pthread_t
 
@@ -29,13 +29,15 @@ struct WorkerThread: @unchecked Sendable {
 
     func join() { pthread_join(thread, nil) }
 
+    /// Runs `body` on a thread of its own, and does not wait for it.
+    package static func start(_ body: @escaping @Sendable () -> Void) { pthread_detach(WorkerThread(body).thread) }
+
     /// Runs `body` on a thread that gives way to all others, and does not wait for it.
     static func startBehindOthers(_ body: @escaping @Sendable () -> Void) {
-        let thread = WorkerThread {
+        start {
             vencejo_give_way()
             body()
         }
-        pthread_detach(thread.thread)
     }
 
     /// Runs `body` on a thread that gives way to all others, and returns its result, of which there is no copy.

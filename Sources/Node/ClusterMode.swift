@@ -46,7 +46,12 @@ extension NodeService {
 
         let isStandalone = configuration.mode == .standalone
         let report = NodeReport(node: node, shards: loops, redis: redis)
-        let sessions = ClusterSessions(node, shards.runtimes.map(\.gateway), relay)
+        let sessions = ClusterSessions(
+            setup,
+            identity: node.identity.text,
+            shards.runtimes.map(\.gateway),
+            MeshSessionPeers(node: setup.own.id, members: node.members, relay: relay)
+        )
         try await sessions.open()
         return NodeBackplane(
             edges: shards.edges,
@@ -57,12 +62,12 @@ extension NodeService {
                 let used: RedisBridge? = await node.takeover.bridge() ?? redis
                 return await used?.health() ?? AdminRoutes.redisDisabled(standalone: isStandalone)
             },
+            sessions: sessions,
             identity: storage.identity,
             leadership: shards.leadership,
             control: NodeControl(members: members, records: node.records, inboxes: inboxes, report: report),
             backup: NodeBackup(node, relay),
             takeover: TakeoverRun(node, report),
-            sessions: sessions,
             gossip: gossip,
             relay: relay
         )

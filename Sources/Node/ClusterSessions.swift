@@ -14,8 +14,6 @@ import Sessions
 /// Finds the connections of the whole cluster, for backends and operators. It passes each call to all shards and to all
 /// other nodes, and puts their answers together. There is no registry that could be wrong after a crash.
 final class ClusterSessions: Sendable {
-    /// The first feature level whose programs know these requests.
-    private static let featureLevel: UInt16 = 3
     /// How long a subscription may wait for the room's owner before the call is answered. It waits on after that.
     private static let joinTime = Interval.milliseconds(1500)
     /// How long another node has for its answer.
@@ -24,17 +22,14 @@ final class ClusterSessions: Sendable {
     private let setup: NodeSetup
     private let identity: String
     private let shards: [GatewayShard]
-    private let members: ClusterMembers
-    /// Nil if the node has no peers.
-    private let relay: AdminRelay?
+    private let peers: any SessionPeers
     private let turns = Turns()
 
-    init(_ node: NodeRuntime, _ shards: [GatewayShard], _ relay: AdminRelay?) {
-        setup = node.setup
-        identity = node.identity.text
-        members = node.members
+    init(_ setup: NodeSetup, identity: String, _ shards: [GatewayShard], _ peers: any SessionPeers) {
+        self.setup = setup
+        self.identity = identity
         self.shards = shards
-        self.relay = relay
+        self.peers = peers
     }
 
     /// Lets the shards' backends make calls.
@@ -47,46 +42,21 @@ final class ClusterSessions: Sendable {
     // MARK: The whole cluster
 
     private func ask(_ call: SessionCall) async -> Result<SessionReport, ClientError> {
-        let list = members.list
-        let others = relay == nil ? [] : list.nodes.map(\.name).filter { $0 != setup.own.id }
-        guard others.isEmpty || list.featureLevel >= ClusterSessions.featureLevel else {
-            let message = "this needs feature level 3: upgrade all nodes, and see cluster.highest_feature_level"
-            return .failure(ClientError(code: 108, message: message))
-        }
-        let request = AdminRequest(
-            isPost: true,
-            target: AdminDispatcher.sessions + call.method.rawValue,
-            body: Array(call.body)
-        )
-        guard request.fits else {
+        if let refusal = peers.refusal() { return .failure(refusal) }
+        guard AdminRequest(call).fits else {
             let message = "the call has more than \(AdminRequest.bodyLimit) bytes: shorten data, info or whitelist"
             return .failure(ClientError(code: 107, message: message))
         }
         // Each call takes a place of the relay for each other node, and operators need some too.
-        guard await turns.begin(atOnce: max(1, 32 / max(4, others.count))) else { return .failure(.tooManyRequests) }
+        guard await turns.begin(atOnce: max(1, 32 / max(4, peers.count))) else { return .failure(.tooManyRequests) }
         defer { turns.end() }
-        let report = await withTaskGroup(of: SessionReport.self) { group in
-            group.addTask { await self.askHere(call) }
-            for name in others { group.addTask { await self.pass(request, to: name) } }
-            var sum = SessionReport()
-            for await report in group { sum.add(report, of: call) }
-            return sum
-        }
+        async let own = askHere(call)
+        var report = SessionReport()
+        for part in await peers.ask(call, within: ClusterSessions.patience) + [own] { report.add(part, of: call) }
         guard !report.hasTooManyRooms else {
             return .failure(ClientError(code: 107, message: "there are too many rooms for one answer: use a pattern"))
         }
         return .success(report)
-    }
-
-    private func pass(_ request: AdminRequest, to name: String) async -> SessionReport {
-        if let reply = await relay?.pass(request, to: name, within: ClusterSessions.patience), reply.status == 200,
-            let report = try? reply.body.decoded({ (reader) throws(DecodeError) in try SessionReport(from: &reader) })
-        {
-            return report
-        }
-        var silence = SessionReport()
-        silence.unreached = [name]
-        return silence
     }
 
     // MARK: This node
@@ -132,6 +102,19 @@ final class ClusterSessions: Sendable {
         record.subscriptions = answers.reduce(0) { $0 + $1.subscriptions }
         record.secondsUp = Int((MonotonicClock.now() - setup.started).seconds)
         return record
+    }
+
+    /// Returns the rooms with the most WebSockets at this node.
+    func largestRooms(_ limit: Int) async -> [(String, Int)] {
+        var counts: [RoomName: Int] = [:]
+        for shard in shards {
+            let own = try? await shard.loop.loop.submit { shard.edge.connectionsByRoom }.get()
+            counts.merge(own ?? [:], uniquingKeysWith: +)
+        }
+        let largest = counts.sorted { a, b in
+            a.value != b.value ? a.value > b.value : a.key.bytes.lexicographicallyPrecedes(b.key.bytes)
+        }
+        return largest.prefix(limit).map { ($0.key.description, $0.value) }
     }
 
     // MARK: The admin port

@@ -18,7 +18,7 @@ struct NodeAdmin: Sendable {
     }
 
     private static func routes(_ setup: NodeSetup, _ backplane: NodeBackplane, _ drain: NodeDrain) -> AdminRoutes {
-        let (report, gossip) = (backplane.report, backplane.gossip)
+        let (report, gossip, sessions) = (backplane.report, backplane.gossip, backplane.sessions)
         var routes = AdminRoutes(
             node: setup.own.id,
             metrics: {
@@ -27,6 +27,9 @@ struct NodeAdmin: Sendable {
                 text.write(NodeMetrics.meshCertificates, of: setup.meshCertificates, node: setup.own.id)
                 text.write(NodeMetrics.roles, of: setup.quota, node: setup.own.id)
                 text.write(NodeMetrics.audit, of: [setup.audit, setup.roomAudit].compactMap { $0 }, node: setup.own.id)
+                if case let limit = setup.configuration.admin.roomMetrics, limit > 0 {
+                    text.write(NodeMetrics.rooms, of: await sessions.largestRooms(limit), node: setup.own.id)
+                }
                 return await report.metrics() + drain.family() + text.text + (gossip?.families() ?? "")
             },
             live: { report.live() },
@@ -43,10 +46,8 @@ struct NodeAdmin: Sendable {
         if let control = backplane.control { routes.control = { await control.run($0, $1) } }
         if let backup = backplane.backup { routes.backup = { await backup.answer($0, $1) } }
         if let takeover = backplane.takeover { routes.takeover = { await takeover.answer(begins: $0) } }
-        if let sessions = backplane.sessions {
-            routes.clients = { await sessions.answerOperator(disconnects: $0, $1) }
-            routes.sessions = { await sessions.answerPeer($0, $1) }
-        }
+        routes.clients = { await sessions.answerOperator(disconnects: $0, $1) }
+        routes.sessions = { await sessions.answerPeer($0, $1) }
         if let gossip { routes.gossipKeys = { await gossip.keys($0) } }
         if let relay = backplane.relay { routes.pass = { await relay.pass($1, to: $0) } }
         return routes
@@ -77,6 +78,7 @@ struct NodeAdmin: Sendable {
             routes: routes,
             access: access,
             audit: setup.audit,
+            auditsReads: admin.auditsReads,
             security: setup.certificates.map { certificates in
                 AdminService.Security(isRequired: admin.needsTLS) { certificates.tls.current }
             },

@@ -9,6 +9,7 @@ struct NodeBackplane: Sendable {
     let report: any NodeReporting
     /// The answer to `/health/redis`.
     let redisHealth: @Sendable () async -> String
+    let sessions: ClusterSessions
 
     // Nil in Redis mode.
     var identity: NodeIdentity?
@@ -16,7 +17,6 @@ struct NodeBackplane: Sendable {
     var control: NodeControl?
     var backup: NodeBackup?
     var takeover: TakeoverRun?
-    var sessions: ClusterSessions?
 
     // Nil unless the node has peers.
     var gossip: NodeGossip?

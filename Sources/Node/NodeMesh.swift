@@ -155,6 +155,9 @@ struct NodeMesh: Sendable {
         }
     }
 
+    /// Sends what `send` has queued, before the turn ends. Only the first shard has the sockets to do so.
+    func flush(from shard: Int) { if shard == 0 { links.flush() } }
+
     private struct Addressed: Sendable {
         var to: NodeID
         var message: PeerMessage

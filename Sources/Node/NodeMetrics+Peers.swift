@@ -161,6 +161,15 @@ extension NodeMetrics {
                     ("\(state)", gossip.members.count { $0.state == state })
                 }
             },
+            Metric(
+                "connection_imbalance_ratio",
+                .gauge,
+                "How much the live node with the most clients is above the mean. Missing while there are no clients."
+            ) { gossip -> Double? in
+                let counts = gossip.members.filter { $0.state == .alive }.map { Double($0.metadata.connections) }
+                guard let most = counts.max(), most > 0 else { return nil }
+                return most * Double(counts.count) / counts.reduce(0, +) - 1
+            },
             Metric("gossip_health_score", .gauge, "0: this node trusts itself; up to 7: it judges others slowly.") {
                 $0.healthScore
             },

@@ -27,7 +27,7 @@ package enum NodeMetrics {
                 ]
                 .flatMap { $0 }
             ),
-            ("Clients", gateway.map(\.description) + roles.map(\.description)),
+            ("Clients", gateway.map(\.description) + roles.map(\.description) + rooms.map(\.description)),
             ("Rooms and partitions", partitions.map(\.description) + differences.map(\.description)),
             ("The log", log.map(\.description)),
             ("Keys", keys.map(\.description)),
@@ -99,6 +99,11 @@ package enum NodeMetrics {
         ]
     }
 
+    static var rooms: [Metric<[(String, Int)]>] {
+        let help = "WebSockets in this node's largest rooms. Missing without admin.room_metrics."
+        return [Metric("room_connections", .gauge, help, by: "room") { $0 }]
+    }
+
     static var drain: [Metric<Drain.Phase>] {
         [
             Metric("drain_state", .gauge, "1 for the state that the node is in.", by: "state") { phase in
@@ -111,6 +116,15 @@ package enum NodeMetrics {
         [
             Metric("event_loop_lag_seconds_max", .gauge, "Worst lateness of a shard's tick since start.", by: "shard") {
                 $0.all.map { (String($0.index), $0.pulse.lateness.max.seconds) }
+            },
+            Metric(
+                histogram: "event_loop_lag_seconds",
+                "Lateness of the ticks of all shards. All clients of a shard wait as long.",
+                bounds: LoopLag.bounds.map(\.seconds)
+            ) { shards in
+                let lags = shards.all.map(\.pulse.lateness)
+                let counts = (0...LoopLag.bounds.count).map { bucket in lags.sum { $0.counts[bucket] } }
+                return (counts, lags.reduce(0) { $0 + $1.total.seconds })
             },
             Metric(
                 "event_loop_busy_seconds_total",
@@ -374,6 +388,11 @@ package enum NodeMetrics {
                 "keys_unconfirmed_entries_total",
                 "Entries answered early here that no majority was known to have when the ownership was lost.",
                 sum: \.counters.keyEntriesUnconfirmed
+            ),
+            .counter(
+                "keys_slow_commands_total",
+                "Entries and reads of keys that were expected to take long, and ran on another thread.",
+                sum: \.counters.slowCommands
             ),
         ]
     }

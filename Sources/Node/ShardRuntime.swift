@@ -33,6 +33,7 @@ final class ShardRuntime: @unchecked Sendable {
         case stateEncoded(GroupID, LogIndex, [UInt8])
         case stateDigested(GroupID, LogIndex, UInt64)
         case stateDecoded(GroupID, LogIndex, Result<SnapshotState, DecodeError>)
+        case slowCommandDone(SlowCommand)
         case snapshotInstalled(GroupID, LogIndex, Bool)
         case discarded(GroupID, Bool)
         case flushed([FlushedGroup])
@@ -170,6 +171,7 @@ final class ShardRuntime: @unchecked Sendable {
             broker.onStateDigested(group: group, index: index, digest)
         case .stateDecoded(let group, let index, let state):
             broker.onStateDecoded(group: group, index: index, state)
+        case .slowCommandDone(let command): broker.onSlowCommandDone(command)
         case .snapshotInstalled(let group, let index, let succeeded):
             broker.onSnapshotInstalled(group: group, index: index, succeeded: succeeded)
         case .discarded(let group, let succeeded): broker.onDiscarded(group: group, succeeded: succeeded)
@@ -191,8 +193,15 @@ final class ShardRuntime: @unchecked Sendable {
             broker.settle()
             guard !broker.outbox.isEmpty else { break }
             swap(&box, &broker.outbox)
+            if !box.peers.isEmpty {
+                node.mesh?.send(box.peers, from: shard.index)
+                // This thread writes entries of keys itself, and followers can write them at the same time. A busy
+                // loop gains more from sending to all sockets with one call.
+                if !shard.loop.isShared, case .append(_, _, isKeysOnly: true)? = box.storage.last {
+                    node.mesh?.flush(from: shard.index)
+                }
+            }
             for request in box.storage { store(request) }
-            if !box.peers.isEmpty { node.mesh?.send(box.peers, from: shard.index) }
             for (index, message) in box.shards { node.inboxes.post(.shard(message), to: index) }
             if !box.edge.isEmpty {
                 gateway.handle(box.edge)
@@ -245,6 +254,12 @@ final class ShardRuntime: @unchecked Sendable {
             writer.runBehindOthers({ state.digest }) { [self] digest in post(.stateDigested(group, index, digest)) }
         case .decodeState(let group, let index, let decode):
             writer.runBehindOthers(decode) { [self] state in post(.stateDecoded(group, index, state)) }
+        case .runSlowCommand(let command):
+            WorkerThread.start { [self] in
+                command.run()
+                post(.slowCommandDone(command))
+            }
+        case .free(let garbage): WorkerThread.start { garbage.free() }
         case .installSnapshot(let group, let descriptor, let state, let entries):
             writer.installSnapshot(group: group, descriptor: descriptor, state: state, entries: entries) {
                 [self] result in
@@ -328,6 +343,8 @@ final class ShardRuntime: @unchecked Sendable {
 }
 
 extension ShardRuntime: DirectLog {
+    var now: Instant { MonotonicClock.now() }
+
     func timeIfFree() -> (now: Instant, wall: Timestamp)? {
         guard !shard.loop.isShared, appends.count == 0, keySyncPolicy != .always, !node.disk.isGone else { return nil }
         return (MonotonicClock.now(), WallClock.ofMachine())

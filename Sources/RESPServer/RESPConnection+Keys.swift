@@ -99,7 +99,7 @@ extension RESPConnection {
             closeUnknown()
             return true
         }
-        if !unit.isReadOnly, shard.broker.hasWork { shard.calledBroker() }
+        if shard.broker.hasWork { shard.calledBroker() }
         shard.readClock()
         shard.metrics.units += 1
         if unit.isReadOnly { shard.metrics.unitsReadOnly += 1 }

@@ -36,6 +36,8 @@ package struct Progress: Sendable {
     package internal(set) var isRecentlyActive = false
     /// The member has lost entries that it had acknowledged, and has not acknowledged any since.
     package internal(set) var isDamaged = false
+    /// The member was part of the quorum that committed the last entry.
+    package internal(set) var isPrompt = false
     /// The newest ReadIndex round that the member has confirmed in this term.
     package internal(set) var confirmedRead: UInt64 = 0
     package internal(set) var inflights: Inflights

@@ -3,7 +3,7 @@ import Primitives
 // Elections: PreVote, votes, CheckQuorum, leadership transfer.
 extension RaftNode {
     /// Whether a leader is in contact: this replica leads, or has heard from the leader within an election timeout.
-    var isLeaseHeld: Bool { leader != nil && electionElapsed < settings.electionTicks }
+    var isVoteLeaseHeld: Bool { leader != nil && electionElapsed < settings.electionTicks }
 
     // MARK: - Roles
 
@@ -21,6 +21,9 @@ extension RaftNode {
         transferTicks = 0
         progress.removeAll()
         reads = ReadIndex()
+        lease = ReadLease(promise: settings.leasePromise)
+        hasDeferred = false
+        hasPromptQuorum = false
         transferTarget = nil
         uncommittedBytes = 0
         isReplicationDue = false
@@ -123,6 +126,10 @@ extension RaftNode {
         case .rejected: rejected.append(voter)
         case .doubtful: doubtful.append(voter)
         }
+        countVotes()
+    }
+
+    mutating func countVotes() {
         switch Quorum.voteResult(membership, granted: granted, rejected: rejected) {
         case .pending: if isUnanimous { won() }
         case .lost: becomeFollower(term: term, leader: nil)
@@ -140,7 +147,7 @@ extension RaftNode {
     private mutating func won() {
         if role == .preCandidate {
             startElection(isTransfer: false)
-        } else if granted.contains(id) || doubtful.contains(id) {
+        } else if !promise.holds, granted.contains(id) || doubtful.contains(id) {
             // Without its own durable vote, this replica could crash, forget the term, and lead it a second time with a
             // different log.
             becomeLeader()
@@ -163,6 +170,12 @@ extension RaftNode {
         return request.lastTerm == log.lastTerm && request.lastIndex >= log.applied
     }
 
+    /// True if the message asks for a pre-vote that this replica refuses because its own log is more complete.
+    package mutating func outranks(_ message: RaftMessage) -> Bool {
+        guard case .preVote(let request) = message.body else { return false }
+        return !log.isUpToDate(lastIndex: request.lastIndex, lastTerm: request.lastTerm)
+    }
+
     /// Holes of a restored log, which the leader's snapshot has not replaced yet.
     private var agreesInHoles: Bool { agreesWithAll && isFaulty }
 
@@ -177,6 +190,10 @@ extension RaftNode {
             let body = RaftMessage.Body.doubtfulVote(isPreVote: true)
             messages.append(RaftMessage(from: id, to: message.from, term: message.term, body: body))
             return
+        }
+        if isGranted, role == .preCandidate, (request.lastTerm, request.lastIndex) > (log.lastTerm, log.lastIndex) {
+            // Both campaigns would split the votes, and the other candidate has more.
+            role = .follower
         }
         // This reply promises nothing, so it need not wait for the disk.
         messages.append(
@@ -197,6 +214,10 @@ extension RaftNode {
         }
         vote = message.from
         electionElapsed = 0
+        guard !promise.holds else {
+            withheldVote = message
+            return
+        }
         sendAfterAppend(isInDoubt ? .doubtfulVote(isPreVote: false) : .voteReply(granted: true), to: message.from)
     }
 
@@ -250,7 +271,7 @@ extension RaftNode {
         else { return }
         transferTarget = target
         electionElapsed = 0
-        isReplicationDue = true
+        sendAll()
         if progress[position].match == log.lastIndex { send(.timeoutNow, to: target) }
     }
 }

@@ -1,6 +1,6 @@
 import Primitives
 
-// Log replication: both sides of AppendEntries and heartbeats, and ReadIndex.
+// Log replication: both sides of AppendEntries and heartbeats.
 extension RaftNode {
     // MARK: - Follower
 
@@ -84,6 +84,7 @@ extension RaftNode {
         } else if installing == nil {
             if commit > log.lastIndex { anomalies.commitsBeyondLog += 1 } else { log.commitTo(commit) }
         }
+        if context != 0, settings.leasePromise > .zero, !settings.breaksPromises { promise.give() }
         send(.heartbeatReply(context: context), to: sender)
     }
 
@@ -155,19 +156,56 @@ extension RaftNode {
         log.commitTo(reached)
         uncommittedBytes -= log.footprint(from: first, through: reached, term: term)
         uncommittedBytes = max(uncommittedBytes, 0)
+        for position in progress.indices { progress[position].isPrompt = progress[position].match >= reached }
+        hasPromptQuorum = true
         isReplicationDue = true
     }
 
     // MARK: - Leader: sending
 
-    /// Sends each follower everything that it may receive now.
+    /// Lets the next Ready send what was held back under `RaftSettings.deferral`, or vote if a promise has ended.
+    /// Returns true if there may be such a Ready. Call it every few milliseconds.
+    ///
+    /// The next entry goes to all followers, and the first that answer are the prompt ones until the next call. A
+    /// follower that stalls therefore delays one entry until then, and sparse entries are not delayed at all.
+    package mutating func sendDeferred() -> Bool {
+        hasPromptQuorum = false
+        guard hasDeferred else { return promise.holds && (withheldVote != nil || role == .candidate) }
+        sendAll()
+        return true
+    }
+
+    mutating func sendAll() {
+        sendsAll = true
+        isReplicationDue = true
+    }
+
+    /// Sends each follower everything that it may receive now, except for what can wait.
     mutating func replicate() {
         isReplicationDue = false
+        hasDeferred = false
         var shared = SharedEntries()
         for position in progress.indices where progress[position].id != id {
-            replicate(to: position, &shared)
+            if mayDefer(position) { hasDeferred = true } else { replicate(to: position, &shared) }
         }
+        sendsAll = false
     }
+
+    /// True if there is something for the follower that no commit waits for.
+    private func mayDefer(_ position: Int) -> Bool {
+        // A follower acts on the first entry of a term and on changes of members as soon as it applies them.
+        guard settings.deferral != .nothing, !sendsAll, transferTarget == nil, progress[position].state == .replicate,
+            !progress[position].isAppendForced,
+            progress[position].sentCommit >= max(termStartIndex, pendingMembershipIndex)
+        else { return false }
+        let unsent = log.lastIndex + 1 - progress[position].next
+        guard unsent > 0 else { return log.commit > progress[position].sentCommit }
+        return settings.deferral == .entries && hasPromptQuorum && !progress[position].isPrompt
+            && unsent < RaftNode.deferredEntriesMax
+    }
+
+    /// A follower that gets more at once would be busy with them when the next entry goes to all.
+    private static let deferredEntriesMax: LogIndex = 32
 
     /// Caches the entries of the last message, because followers with the same `next` get the same ones.
     private struct SharedEntries {
@@ -270,39 +308,11 @@ extension RaftNode {
         return true
     }
 
-    mutating func broadcastHeartbeat() {
-        let context = reads.count > 0 ? reads.round : 0
+    mutating func broadcastHeartbeat(context: UInt64) {
         for position in progress.indices where progress[position].id != id {
             let commit = min(progress[position].match, log.commit)
             send(.heartbeat(commit: commit, context: context), to: progress[position].id)
         }
-    }
-
-    // MARK: - ReadIndex
-
-    /// Requests a linearizable read. A `ReadState` with the same `context` confirms it.
-    ///
-    /// Returns false if this replica is not the leader, if too many reads are waiting, or if no entry of its own term
-    /// is committed yet, because only then is its commit index known to be current. When the leadership ends (see
-    /// `Ready.softState`), reads without a `ReadState` are lost, and the caller must fail or retry them. Contexts need
-    /// not be unique.
-    package mutating func readIndex(context: UInt64) -> Bool {
-        guard hasCommittedInTerm, reads.count < settings.maxPendingReads else { return false }
-        reads.add(context: context, index: log.commit)
-        return true
-    }
-
-    /// Starts one heartbeat round for all reads of this turn.
-    mutating func beginReadRound() {
-        let round = reads.beginRound()
-        if let position = progressPosition(id) { progress[position].confirmedRead = round }
-        broadcastHeartbeat()
-        releaseReads()
-    }
-
-    private mutating func releaseReads() {
-        guard reads.count > 0 else { return }
-        reads.release(confirmed: Quorum.jointValue(progress) { $0.confirmedRead }, into: &readStates)
     }
 
     // MARK: - Progress

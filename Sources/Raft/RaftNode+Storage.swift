@@ -171,7 +171,9 @@ extension RaftNode {
         membership = changed
         guard role == .leader else { return }
         installProgress()
-        isReplicationDue = true
+        // The promises came from a quorum that need not overlap with that of the next change.
+        lease = ReadLease(promise: settings.leasePromise)
+        sendAll()
         if !membership.isVoter(id) {
             // First send everything that is pending, above all the commit index of this change. Then tell the
             // successor. Under load, no voter has the whole log yet, so the most complete one is sent the rest first.

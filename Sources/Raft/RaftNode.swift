@@ -33,13 +33,14 @@ package struct RaftAnomalies: Equatable, Sendable {
 /// One replica of a Raft group: a pure state machine with etcd/raft's contract, including asynchronous storage writes.
 ///
 /// Inputs are `tick`, `step`, `propose...`, `on...` and a few commands. All output comes from `takeReady(into:)`. There
-/// is no I/O, clock, thread or hidden randomness: time is counted in ticks, and the random generator gets a seed.
+/// is no I/O, clock, thread or hidden randomness: time is an input, and the random generator gets a seed.
 ///
 /// Sources: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (extended version); Ongaro's
 /// thesis (4.3 joint membership, 6.4 ReadIndex, 9.6 PreVote, 10.2.1 parallel writes); etcd-io/raft.
 ///
 /// Choices and differences from etcd/raft:
-/// - PreVote and CheckQuorum are always on. There are no time-based read leases; reads use ReadIndex.
+/// - PreVote and CheckQuorum are always on. Read leases do not rest on them, but on promises. See `ReadLease`.
+/// - A leader may hold back what no commit waits for. See `sendDeferred`.
 /// - A candidate sends its vote requests only when its log is durable (etcd sends them at once). Otherwise it could
 ///   crash, lose entries, and be elected with votes for its former log. The requests do not wait for the candidate's
 ///   own vote, but it only becomes leader once that is durable, too.
@@ -80,6 +81,8 @@ package struct RaftNode: Sendable {
     package var excused: [NodeID] = []
     /// The replica does not campaign by itself yet, because others that may know more are still starting.
     package var holdsBack = false
+    /// All members keep their `LeasePromise`s, so that this replica may rely on them when it leads.
+    package var takesLeases = false
     package internal(set) var anomalies = RaftAnomalies()
 
     package internal(set) var vote: NodeID?
@@ -91,6 +94,8 @@ package struct RaftNode: Sendable {
     var electionElapsed = 0
     var heartbeatElapsed = 0
     var randomizedElectionTicks = 0
+    /// Only leases need it.
+    var now = Instant.zero
 
     // Elections.
     var granted: [NodeID] = []
@@ -102,11 +107,15 @@ package struct RaftNode: Sendable {
     /// they are applied. It should not wait for long, because no one can publish until the leader gives up the
     /// transfer.
     var transferTicks = 0
+    var promise = LeasePromise()
+    /// A request that is granted when the promise has ended.
+    var withheldVote: RaftMessage?
 
     // Leadership.
     /// One element per member, sorted by id. Empty unless this replica is the leader.
     var progress: [Progress] = []
     var reads = ReadIndex()
+    var lease: ReadLease
     var transferTarget: NodeID?
     var uncommittedBytes = 0
     /// Index of the no-op entry with which the current leadership began.
@@ -115,6 +124,12 @@ package struct RaftNode: Sendable {
     var pendingMembershipIndex: LogIndex = 0
     /// There may be something to send to followers.
     var isReplicationDue = false
+    /// Something was held back from a follower.
+    var hasDeferred = false
+    /// Nothing is held back in the next round of appends.
+    var sendsAll = false
+    /// Some followers were the first with an entry since the last `sendDeferred`. See `Progress.isPrompt`.
+    var hasPromptQuorum = false
 
     // Snapshots and reads for applying.
     /// The shell is installing this snapshot. Appends are ignored in the meantime.
@@ -174,6 +189,9 @@ package struct RaftNode: Sendable {
         emittedSoftState = SoftState(role: .follower, leader: nil, term: restored.hardState.term)
         emittedHardState = HardState(term: restored.hardState.term, vote: restored.hardState.vote, commit: log.commit)
         writtenHardState = restored.hardState
+        lease = ReadLease(promise: settings.leasePromise)
+        // Promises are not written down, so the replica may have given one a moment ago.
+        if settings.leasePromise > .zero, term > 0 || isFaulty { promise.give() }
         resetElectionTimer()
     }
 
@@ -246,7 +264,7 @@ package struct RaftNode: Sendable {
         }
         if heartbeatElapsed >= settings.heartbeatTicks {
             heartbeatElapsed = 0
-            broadcastHeartbeat()
+            broadcastHeartbeat(context: reads.count > 0 ? reads.round : 0)
         }
         leaveJointIfDue()
     }
@@ -298,7 +316,7 @@ package struct RaftNode: Sendable {
         case .preVote, .vote:
             // The vote lease: a voter that hears from its leader does not help to replace it, unless the leader asked
             // for that.
-            if isLeaseHeld, !message.isTransferVote { return false }
+            if isVoteLeaseHeld, !message.isTransferVote { return false }
             if case .vote = message.body { becomeFollower(term: message.term, leader: nil) }
         case .preVoteReply(granted: true), .doubtfulVote(isPreVote: true):
             // Contains the term that this replica asked about, in which there may never be an election.

@@ -1,5 +1,16 @@
+import Primitives
+
 /// Limits and timers of a Raft group. Time is counted in ticks, and the shell determines their length.
 package struct RaftSettings: Equatable, Sendable {
+    /// What a leader holds back until `RaftNode.sendDeferred`.
+    package enum Deferral: Sendable {
+        case nothing
+        /// A new commit index travels with the next entry, instead of in a message of its own that needs a reply.
+        case commits
+        /// Moreover, only a quorum gets each entry at once, and the other followers get several together.
+        case entries
+    }
+
     /// Election timeout in ticks. A follower campaigns after a random `electionTicks ..< 2 * electionTicks` without a
     /// message from the leader. Also the length of the vote lease, the CheckQuorum interval and a leadership transfer.
     package var electionTicks: Int
@@ -20,9 +31,14 @@ package struct RaftSettings: Equatable, Sendable {
     /// The leader proposes `.leaveJoint` by itself once the joint membership is applied, even if another leader began
     /// the change.
     package var leavesJointAutomatically: Bool
+    package var deferral = Deferral.nothing
+    /// How long a `LeasePromise` holds. It must be the same for all members. Zero: there are no leases.
+    package var leasePromise = Interval.zero
     /// PLANTED BUG, with which the simulator proves that it finds bugs. Never true elsewhere. Commits entries of old
     /// terms by counting replicas.
     package var countsOldTerms = false
+    /// PLANTED BUG as well. Gives no `LeasePromise`, but relies on those of others.
+    package var breaksPromises = false
 
     package init(
         electionTicks: Int = 12,

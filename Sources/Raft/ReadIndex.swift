@@ -26,6 +26,15 @@ struct ReadIndex: Sendable {
         isRoundDue = true
     }
 
+    /// A round is due even without reads.
+    mutating func askForRound() { isRoundDue = true }
+
+    /// Confirms all reads without a round.
+    mutating func releaseAll(into states: inout [ReadState]) {
+        while let first = pending.popFirst() { states.append(first.state) }
+        isRoundDue = false
+    }
+
     /// Starts the round that will confirm all reads added so far.
     mutating func beginRound() -> UInt64 {
         round += 1

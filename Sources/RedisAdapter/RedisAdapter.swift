@@ -15,6 +15,8 @@ package final class RedisAdapter: @unchecked Sendable {
     private let shard: Shard
     private let hub: (Int, HubMessage) -> Void
     private let note: (BackplaneEvent) -> Void
+    /// Takes the calls of other nodes about connections.
+    package var onCall: (([UInt8]) -> Void)?
 
     private var core: Backplane
     private var flushers: RedisFlush!
@@ -132,6 +134,7 @@ package final class RedisAdapter: @unchecked Sendable {
             }
         case .hub(let index, let message): hub(index, message)
         case .probePeer(let peer): probe(peer)
+        case .call(let question): onCall?(question)
         case .event(let event): note(event)
         }
     }

@@ -429,6 +429,7 @@ package final class Backplane {
 
     private func heard(_ channel: [UInt8], _ payload: [UInt8]) {
         if channel == names.probe(of: settings.node) {
+            if payload.first == RedisNames.callMark { return outbox.append(.call(payload)) }
             // Ignores probes of another node with the same name, and of this node before a restart.
             guard let probe = probeSent, RESPValue.bulk(payload).number == Int64(probe.number) else { return }
             probeLatency = now - probe.at

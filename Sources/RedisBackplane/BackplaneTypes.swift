@@ -72,6 +72,8 @@ package enum BackplaneDirective: Sendable {
     case hub(Int, HubMessage)
     /// Check whether the peer's gateway answers, then call `onPeerProbed`.
     case probePeer(String)
+    /// Answer another node's call about connections.
+    case call([UInt8])
     case event(BackplaneEvent)
 }
 

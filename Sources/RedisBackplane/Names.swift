@@ -22,9 +22,11 @@ package struct RedisNames: Sendable {
     /// The same for the keys of all streams.
     package var streamPattern: [UInt8] { glob("stream:") }
 
-    private func glob(_ kind: String) -> [UInt8] {
+    private func glob(_ kind: String) -> [UInt8] { RedisNames.glob(beginningWith: start + Array(kind.utf8)) }
+
+    private static func glob(beginningWith head: [UInt8]) -> [UInt8] {
         var glob: [UInt8] = []
-        for byte in start + Array(kind.utf8) {
+        for byte in head {
             if "*?[]\\^-".utf8.contains(byte) { glob.append(UInt8(ascii: "\\")) }
             glob.append(byte)
         }
@@ -33,6 +35,17 @@ package struct RedisNames: Sendable {
 
     /// The channel for a node's own probes. The pattern does not match it, so that each probe is received only once.
     package func probe(of node: String) -> [UInt8] { prefix + Array("~probe~\(node)".utf8) }
+    package var probePattern: [UInt8] { RedisNames.glob(beginningWith: probe(of: "")) }
+
+    package func node(ofProbe channel: [UInt8]) -> String {
+        String(decoding: channel.dropFirst(probe(of: "").count), as: UTF8.self)
+    }
+
+    /// The first byte of another node's call about connections on such a channel. A probe is a number.
+    package static let callMark = UInt8(ascii: "?")
+
+    /// The stream with the answers to a call.
+    package func answers(to call: UInt64) -> [UInt8] { start + Array("answers:\(call)".utf8) }
 
     package func stream(of room: RoomName) -> [UInt8] { start + Array("stream:".utf8) + room.bytes }
 

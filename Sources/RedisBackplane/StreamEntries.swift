@@ -14,8 +14,10 @@ package struct StreamID: Equatable, Comparable, Sendable, CustomStringConvertibl
     }
 
     package init?(_ text: String) {
-        let parts = text.split(separator: "-", omittingEmptySubsequences: false)
-        guard parts.count == 2, let milliseconds = UInt64(parts[0]), let sequence = UInt64(parts[1]) else { return nil }
+        // Splitting by characters takes longer than all else that is done with an entry.
+        guard let dash = text.utf8.firstIndex(of: UInt8(ascii: "-")), let milliseconds = UInt64(text[..<dash]),
+            let sequence = UInt64(text[text.utf8.index(after: dash)...])
+        else { return nil }
         self.init(milliseconds, sequence)
     }
 

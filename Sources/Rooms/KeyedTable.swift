@@ -3,12 +3,12 @@ import Primitives
 /// The newest publication of each key of a room.
 ///
 /// Rows are sorted by key, so a page goes on where the last one has ended, whatever has changed in between and
-/// whichever node answers. They lie one after the other in blocks of up to 2 KiB: a row takes about a dozen bytes
+/// whichever node answers. They lie one after the other in blocks of up to 1 KiB: a row takes about a dozen bytes
 /// besides its message, and a snapshot shares all blocks that do not change while it is written.
 package struct KeyedTable: Sendable {
     /// The limit for all tables of a partition. It decides outcomes, so it may only change with a feature level.
     package static let bytesMax = 256 << 20
-    private static let blockBytes = 2048
+    private static let blockBytes = 1024
 
     private struct Block: Sendable {
         /// For each row: the length-prefixed body, and its offset, timestamp and time to live as varints.
@@ -99,6 +99,8 @@ package struct KeyedTable: Sendable {
     package private(set) var byteCount = 0
     /// Rows up to this offset have been cleared, and so many of them still wait for their removal.
     private var cleared: (upTo: UInt64, count: Int) = (0, 0)
+    /// The memory in which rows are written.
+    private var spare: [UInt8] = []
 
     package init() {}
 
@@ -194,6 +196,8 @@ package struct KeyedTable: Sendable {
                 if isAfter { high = middle } else { low = middle }
             }
             let (start, isThere) = blocks[low].bytes.withUnsafeBytes { bytes in
+                // Where a row ends is only known once it is loaded. This way, all of them load at the same time.
+                UnsafeRawBufferPointer(rebasing: bytes.prefix(KeyedTable.blockBytes)).prefetch()
                 var start = 0
                 while start < bytes.count {
                     let (order, end) = Row.compare(at: start, in: bytes, with: key)
@@ -211,27 +215,44 @@ package struct KeyedTable: Sendable {
     /// Sets or removes the row that the publication names. With a `timeToLive` of 0, the row stays until it is removed.
     package mutating func apply(_ publication: Publication, timeToLive: UInt64 = 0) {
         guard let key = MessageBody.key(of: publication.body) else { return assertionFailure("a row needs a key") }
-        var writer = ByteWriter()
-        if !MessageBody.isRemoval(publication.body) {
-            writer = ByteWriter(capacity: publication.body.count + 24)
-            writer.writeBytes(publication.body)
-            for number in [publication.offset, publication.timestamp, timeToLive] { writer.writeVarint(number) }
-            rowCount += 1
-            byteCount += publication.body.count
-        }
+        _ = set(key, to: publication, timeToLive)
+    }
+
+    /// The same with the publication's key. Returns by how many bytes the table has grown.
+    mutating func set(
+        _ key: ArraySlice<UInt8>,
+        to publication: Publication,
+        _ timeToLive: UInt64
+    ) -> (growth: Int, isEmpty: Bool) {
+        let before = byteCount
         if blocks.isEmpty { blocks = [Block(bytes: [], due: .max)] }
         let (block, start, former) = place(of: key)
+        var newRow = ByteWriter()
+        swap(&newRow.bytes, &spare)
+        defer {
+            newRow.bytes.removeAll(keepingCapacity: newRow.bytes.capacity <= KeyedTable.blockBytes)
+            swap(&newRow.bytes, &spare)
+        }
+        if !MessageBody.isRemoval(publication.body) {
+            newRow.writeBytes(publication.body)
+            newRow.writeVarint(publication.offset)
+            newRow.writeVarint(publication.timestamp)
+            newRow.writeVarint(timeToLive)
+            rowCount += 1
+            byteCount += publication.body.count
+            if timeToLive > 0 { blocks[block].due = min(blocks[block].due, Row(newRow.bytes, at: 0).deadline) }
+        }
         if let former {
             rowCount -= 1
             byteCount -= former.body.count
             if former.offset <= cleared.upTo { cleared.count -= 1 }
         }
-        blocks[block].bytes.replaceSubrange(former?.whole ?? start..<start, with: writer.bytes)
-        if start == 0 { blocks[block].noteFirstKey() }
-        if timeToLive > 0, writer.count > 0 {
-            blocks[block].due = min(blocks[block].due, Row(writer.bytes, at: 0).deadline)
+        blocks[block].bytes.replaceSubrange(former?.whole ?? start..<start, with: newRow.bytes)
+        if former?.whole.count != newRow.count {
+            if start == 0 { blocks[block].noteFirstKey() }
+            reshape(block)
         }
-        reshape(block)
+        return (byteCount - before, isEmpty)
     }
 
     /// Splits a block that is full, and frees what one that has shrunk does not need.

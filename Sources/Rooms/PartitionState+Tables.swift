@@ -8,6 +8,7 @@ import Primitives
 extension PartitionState {
     /// Returns why a publish with a key is not appended, or nil if it is.
     func refusal(of body: ArraySlice<UInt8>, _ terms: TableTerms, in slot: Int) -> PublishOutcome? {
+        if terms.conditions.isEmpty, terms.keysMax == 0, tableBytes + body.count <= KeyedTable.bytesMax { return nil }
         let table = tables[slot] ?? KeyedTable()
         let unmet = terms.conditions.firstIndex { condition in
             switch condition {
@@ -29,22 +30,20 @@ extension PartitionState {
 
     /// The publication has been appended.
     mutating func enter(_ publication: Publication, _ terms: TableTerms, in slot: Int) {
-        guard MessageBody.key(of: publication.body) != nil else { return }
-        var table = tables.removeValue(forKey: slot) ?? KeyedTable()
-        tableBytes -= table.byteCount
-        table.apply(publication, timeToLive: terms.timeToLive)
-        keep(table, in: slot)
-        guard terms.timeToLive > 0, !table.isEmpty else { return }
+        guard let key = MessageBody.key(of: publication.body) else { return }
+        let (growth, isEmpty) = tables[slot, default: KeyedTable()].set(key, to: publication, terms.timeToLive)
+        tableBytes += growth
+        noteTable(in: slot, isEmpty: isEmpty)
+        guard terms.timeToLive > 0, !isEmpty else { return }
         let deadline = now + min(terms.timeToLive, .max - now)
         if deadline < keyExpiries.key(of: slot) ?? .max { keyExpiries.set(slot, to: deadline) }
     }
 
-    private mutating func keep(_ table: KeyedTable, in slot: Int) {
-        tableBytes += table.byteCount
-        rooms[slot].hasTable = !table.isEmpty
-        guard !table.isEmpty else { return keyExpiries.remove(slot) }
-        tables[slot] = table
-        vacancies.remove(slot)
+    private mutating func noteTable(in slot: Int, isEmpty: Bool) {
+        rooms[slot].hasTable = !isEmpty
+        guard isEmpty else { return vacancies.remove(slot) }
+        tables[slot] = nil
+        keyExpiries.remove(slot)
     }
 
     /// Returns the number of keys that the room had.
@@ -116,7 +115,10 @@ extension PartitionState {
             let room = RoomName(try reader.readBytes(limit: 1024, "room"))
             guard let slot = roomIndex[room], tables[slot] == nil else { throw .malformed("table's room") }
             keyExpiries.set(slot, to: 0)
-            keep(try KeyedTable(from: &reader), in: slot)
+            let table = try KeyedTable(from: &reader)
+            tables[slot] = table
+            tableBytes += table.byteCount
+            noteTable(in: slot, isEmpty: table.isEmpty)
         }
     }
 }

@@ -62,6 +62,8 @@ extension ClientEdge {
         ids.filter { session($0)?.memberships.contains { $0.name == room && $0.pending != nil } ?? false }
     }
 
+    package var connectionsByRoom: [RoomName: Int] { connectionsByRoom(sessions { _ in true }) }
+
     private func connectionsByRoom(_ sessions: [ClientSession]) -> [RoomName: Int] {
         var counts: [RoomName: Int] = [:]
         for session in sessions {

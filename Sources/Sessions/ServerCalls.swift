@@ -214,7 +214,7 @@ struct ServerCalls {
             return Failure(ClientError(code: 108, message: "the room has no report: its namespace needs report = true"))
         }
         guard let finder = edge.finder else {
-            return Failure(ClientError(code: 108, message: "in Redis mode, a node does not reach the others' clients"))
+            return Failure(ClientError(code: 108, message: "this node does not reach the others' clients yet"))
         }
         finder.ask(call) { [edge] result in
             edge.readClocks()

@@ -53,7 +53,7 @@ import Testing
         // Here, everything is applied at once. Elsewhere, a busy group has gone on when the request arrives.
         cluster.change = { _, message in
             guard case .digestRequest(let group, let index, let from) = message else { return }
-            message = .digestRequest(group, at: index - 1, from: from)
+            message = .digestRequest(group, at: index + 1000, from: from)
         }
         for number in 0..<1000 {
             client.publish("room-\(number % 7)", "\(number)")

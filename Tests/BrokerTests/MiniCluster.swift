@@ -18,6 +18,8 @@ final class MiniDirectLog: DirectLog {
         append = write
     }
 
+    var now: Instant { time().now }
+
     func timeIfFree() -> (now: Instant, wall: Timestamp)? { time() }
 
     func write(_ entry: Entry, of group: GroupID) -> Bool {
@@ -59,6 +61,10 @@ final class MiniCluster {
     /// States are encoded when `encodings` are called.
     var holdsEncodings = false
     private(set) var encodings: [() -> Void] = []
+    /// Slow commands end with `endSlowCommands`.
+    var holdsSlowCommands = false
+    private var slowCommands: [() -> Void] = []
+    private(set) var garbageFreed = 0
     /// Links that are cut, by (from, to).
     var cut: Set<[NodeID]> = []
     /// Messages that do not arrive, though their links are whole.
@@ -210,6 +216,15 @@ final class MiniCluster {
             broker.onStateDigested(group: group, index: index, state.digest)
         case .decodeState(let group, let index, let decode):
             broker.onStateDecoded(group: group, index: index, decode())
+        case .runSlowCommand(let command):
+            let answer = {
+                command.run()
+                broker.onSlowCommandDone(command)
+            }
+            if holdsSlowCommands { slowCommands.append(answer) } else { answer() }
+        case .free(let garbage):
+            garbageFreed += 1
+            garbage.free()
         case .installSnapshot(let group, let descriptor, _, let entries):
             logs[id, default: [:]][group] = entries
             broker.onSnapshotInstalled(group: group, index: descriptor.index, succeeded: true)
@@ -227,6 +242,16 @@ final class MiniCluster {
         readsHeld = []
         for answer in answers { answer() }
         settle()
+    }
+
+    /// Lets the slow commands end that are running. Returns their number.
+    @discardableResult
+    func endSlowCommands() -> Int {
+        let answers = slowCommands
+        slowCommands = []
+        for answer in answers { answer() }
+        settle()
+        return answers.count
     }
 
     /// Keeps what is sent to a node.

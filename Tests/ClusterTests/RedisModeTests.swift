@@ -2,6 +2,7 @@ import Admin
 import Foundation
 import Glibc
 import Locks
+import Primitives
 import RedisProcess
 import Testing
 import VencejoClient
@@ -57,6 +58,30 @@ extension RealProcesses {
         private func redisStatus(_ cluster: ProcessCluster, _ index: Int) async throws -> RedisReport {
             let report = try await cluster.status(index).redis
             return try #require(report)
+        }
+
+        @Test(
+            "any node lists and disconnects the clients of all, and names a node that is silent",
+            .timeLimit(.minutes(3))
+        )
+        func clients() async throws {
+            try await run(nodes: 3) { cluster, _ in
+                try await cluster.startAndAwaitReady()
+                let sockets = [try await joined(cluster, 1), try await joined(cluster, 2)]
+                func list() async throws -> String {
+                    try await cluster.admin(0).get("/clients", timeout: .seconds(10)).text
+                }
+                let all = try await list()
+                #expect(all.contains(#""node":"n2""#) && all.contains(#""node":"n3""#), "\(all)")
+                #expect(all.contains(#""total":2"#) && !all.contains("unreached"), "\(all)")
+                cluster.pause(2)
+                let some = try await list()
+                #expect(some.contains(#""total":1"#) && some.contains(#""unreached":["n3"]"#), "\(some)")
+                cluster.resume(2)
+                _ = try await cluster.admin(0).post("/disconnect?address=127.0.0.1")
+                #expect(try await eventually(within: 10) { try await list().contains(#""total":0"#) })
+                withExtendedLifetime(sockets) {}
+            }
         }
 
         @Test(

@@ -42,6 +42,35 @@ extension RealProcesses {
             }
         }
 
+        @Test("metrics show where clients crowd, and the audit log who has looked at them", .timeLimit(.minutes(3)))
+        func crowds() async throws {
+            let audit = FileManager.default.temporaryDirectory.appending(path: "audit-\(UUID())").path
+            defer { for file in [audit, audit + ".rooms"] { try? FileManager.default.removeItem(atPath: file) } }
+            var options = ProcessCluster.Options()
+            options.nodes = 1
+            options.environment = [
+                "VENCEJO_ADMIN_ROOM_METRICS": "2", "VENCEJO_ADMIN_AUDIT_READS": "true",
+                "VENCEJO_ADMIN_AUDIT_LOG": audit,
+            ]
+            try await ProcessCluster.run(options) { cluster in
+                try await cluster.startAndAwaitReady()
+                let sockets = try ["small", "large", "large"].map { room in
+                    try PlainSocket.connect(cluster.nodes[0].gateway, "/ws?room=\(room)")
+                }
+                func metrics() async throws -> String { try await cluster.admin(0).get("/metrics").text }
+                #expect(try await eventually(within: 10) { try await metrics().contains(#"room="large"} 2"#) })
+                #expect(try await !metrics().contains(#"room="small""#))
+                _ = try await cluster.admin(0).get("/clients?room=large")
+                _ = try await cluster.admin(0).post("/disconnect?room=small")
+                func lines() -> String { (try? String(contentsOfFile: audit, encoding: .utf8)) ?? "" }
+                #expect(
+                    try await eventually(within: 10) { lines().contains(#""command","what":"/disconnect?room=small""#) }
+                )
+                #expect(lines().contains(#""query","what":"/clients?room=large""#) && !lines().contains("/metrics"))
+                withExtendedLifetime(sockets) {}
+            }
+        }
+
         @Test(
             "a message comes again and then goes to the dead-letter room once, although its owner dies in between",
             .enabled(if: Python.has("websockets"), "needs a Python with websockets"),

@@ -16,6 +16,8 @@ final class SimulatedDirectLog: DirectLog {
         chance = Xoshiro256(seed: seed)
     }
 
+    var now: Instant { simulation.now }
+
     func timeIfFree() -> (now: Instant, wall: Timestamp)? {
         let faults = node.disk.faults
         let isHealthy = faults.powerOffAt == nil && faults.failSyncAfter == nil && faults.capacity == nil

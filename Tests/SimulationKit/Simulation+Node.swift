@@ -90,6 +90,9 @@ extension Simulation {
                 settings.doubt = options.planted == .trustOldDisk ? .none : .all
                 settings.hasLostRecords = settings.doubt == .all
             }
+            // To a lease, this is the same as a clock that runs up to 5 % faster or slower than the true time.
+            let speed = 95 + SplitMix64.mix(seed &+ UInt64(node.index)) % 11
+            settings.leasePromise = Interval(nanoseconds: settings.leasePromise.nanoseconds / 100 * speed)
             plant(into: &settings)
             do {
                 node.brokers.append(
@@ -157,6 +160,7 @@ extension Simulation {
         switch options.planted {
         case .forgetProducers: settings.planted = .forgetProducers
         case .serveBeforeNoop: settings.planted = .serveBeforeNoop
+        case .breakPromise: settings.planted = .breakPromise
         case .countOldTerm:
             settings.dataRaft.countsOldTerms = true
             settings.controlRaft.countsOldTerms = true

@@ -15,7 +15,9 @@ extension Simulation {
                 trace.line(now) { "node \(node.id) ticket \(ticket): \(Simulation.summary(item))" }
             }
             node.appends.append(SimulatedNode.Append(shard: shard, ticket: ticket, items: items))
-        case .read, .saveSnapshot, .encodeState, .digestState, .decodeState, .installSnapshot, .dropLog, .discard:
+        case .free(let garbage): garbage.free()
+        case .read, .saveSnapshot, .encodeState, .digestState, .decodeState, .runSlowCommand, .installSnapshot,
+            .dropLog, .discard:
             node.jobs.append(SimulatedNode.Job(shard: shard, request: request))
             if !node.isWorking {
                 node.isWorking = true
@@ -161,7 +163,11 @@ extension Simulation {
         guard let store = node.store else { return }
         let broker = node.brokers[job.shard]
         switch job.request {
-        case .append: break
+        case .append, .free: break
+        case .runSlowCommand(let command):
+            sometimes.note(.slowCommand)
+            command.run()
+            broker.onSlowCommandDone(command)
         case .read(let token, let group, let from, let upTo, let maxBytes):
             do throws(StorageError) {
                 let entries = try store.read(group: group, from: from, upTo: upTo, maxBytes: maxBytes)

@@ -38,6 +38,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case sessionMoved = "browser went to another node because its own was drained"
     case redisClientMoved = "idle Redis client went because its node was drained"
     case pipelineAnswered = "pipeline answered in order"
+    case slowCommand = "command ran beside the event loop"
     case scriptRun = "script run"
     case transactionDone = "transaction done"
     case transactionRefused = "transaction refused because a watched key had changed"

@@ -73,6 +73,9 @@ struct Swarm {
         case .serveBeforeNoop:
             Swarm.add([.leaderChurn, .kill, .slowLink, .pause], to: &faults)
             Swarm.add([.readHead], to: &operations)
+        case .breakPromise:
+            Swarm.add([.isolate, .oneWay, .leaderChurn], to: &faults)
+            Swarm.add([.readHead, .keys], to: &operations)
         case .ignoreDamage: Swarm.add([.bitFlip, .kill], to: &faults)
         case .trustOldDisk, .trustCopy, nil: break
         }
@@ -114,6 +117,10 @@ struct Swarm {
             ])
             broker.keyMemory = MemoryLimit(bytes: 60 << 10, policy: policy)
         }
+        // Only a lease that outlasts an election shows whether promises are kept.
+        broker.leasePromise = .milliseconds(options.planted == .breakPromise ? 400 : chance.pick([20, 20, 100, 250]))
+        // By their numbers of arguments, all commands are slow, or most writes, or none.
+        broker.slowElements = chance.pick([2, 3, 20_000, 20_000])
     }
 
     /// Nothing holds the room but its messages, and time takes them: it can end, and begin again in another epoch.

@@ -50,6 +50,9 @@ uint64_t vencejo_address_limit(void);
 // did so. Allocations wait for milliseconds meanwhile, more in a larger heap.
 void vencejo_release_heap(size_t least);
 
+// Begins to load the cache line with this address.
+static inline void vencejo_prefetch(const void *address) { __builtin_prefetch(address); }
+
 // Bounds the number of malloc arenas (mallopt(3), M_ARENA_MAX).
 void vencejo_bound_arenas(int count);
 

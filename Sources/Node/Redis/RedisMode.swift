@@ -5,6 +5,7 @@ import Logging
 import NIOCore
 import Primitives
 import RedisAdapter
+import RedisBackplane
 import Sessions
 import SystemOpenSSL
 
@@ -59,6 +60,13 @@ extension NodeService {
                 }
             }.get()
         }
+        let names = RedisNames(prefix: configuration.redis.channelPrefix, broadcastRoom: "")
+        let peers = RedisSessionPeers(bridge: bridge, names: names, node: setup.own.id, identity: identity.rawValue)
+        let sessions = ClusterSessions(setup, identity: "\(identity)", runtimes.map(\.gateway), peers)
+        try await sessions.open()
+        try await loops[0].loop.submit {
+            adapter.onCall = { question in Task { await peers.answer(question, from: sessions) } }
+        }.get()
         return NodeBackplane(
             edges: runtimes.map { NodeDrain.Edge(shard: $0.shard, gateway: $0.gateway) },
             events: events,
@@ -73,7 +81,8 @@ extension NodeService {
                 shards: loops,
                 setup: setup
             ),
-            redisHealth: { await bridge.health() }
+            redisHealth: { await bridge.health() },
+            sessions: sessions
         )
     }
 

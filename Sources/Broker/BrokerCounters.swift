@@ -1,0 +1,26 @@
+/// Counters since the start. The shell reads them once a second.
+package struct BrokerCounters: Sendable {
+    package var publishesAccepted: UInt64 = 0
+    package var publishesRefused: UInt64 = 0
+    package var duplicates: UInt64 = 0
+    package var bestEffortPublishes: UInt64 = 0
+    package var scheduledPublishes: UInt64 = 0
+    /// The sum of the milliseconds by which they were proposed after their time.
+    package var scheduledLateness: UInt64 = 0
+    /// Connections and joins that the lifecycle room has not been told of.
+    package var visitsDropped: UInt64 = 0
+    package var fannedOut: UInt64 = 0
+    package var entriesProposed: UInt64 = 0
+    package var fetches: UInt64 = 0
+    package var gapsRepaired: UInt64 = 0
+    package var ownershipsWon: UInt64 = 0
+    package var snapshotsSent: UInt64 = 0
+    package var snapshotsInstalled: UInt64 = 0
+    package var streamsRestarted: UInt64 = 0
+    /// Key entries that were answered here, but were not known to be on a majority when the ownership was lost.
+    package var keyEntriesUnconfirmed: UInt64 = 0
+    /// Entries and reads of keys that another thread has run.
+    package var slowCommands: UInt64 = 0
+
+    package init() {}
+}

@@ -1,0 +1,63 @@
+import Keys
+import Primitives
+
+/// An entry or a read that would hold up the event loop, such as `KEYS *` or a long script.
+///
+/// Another thread runs it on a copy of the keys, which shares all that the command does not change. The replica keeps
+/// the state from before, for its status and for snapshots, runs no other command, and goes on with Raft. Then the
+/// copy becomes its state.
+///
+/// `@unchecked`: the object belongs to the other thread from `StorageRequest.runSlowCommand` until `onSlowCommandDone`.
+package final class SlowCommand: @unchecked Sendable {
+    enum Work {
+        case committed(Entry)
+        /// An entry for the state from which an owner answers early.
+        case ahead(index: LogIndex, data: [UInt8])
+        case read(KeyOwner.Read, at: Timestamp)
+    }
+
+    let group: GroupID
+    let work: Work
+    private var state: KeyPartition?
+    private(set) var effects: [KeyPartition.Effect] = []
+    /// The answer to a read.
+    private(set) var outcome = KeyOutcome.unknown
+    /// The entry cannot be applied.
+    private(set) var failure: DecodeError?
+
+    init(_ work: Work, of group: GroupID, on state: KeyPartition) {
+        self.group = group
+        self.work = work
+        self.state = state
+    }
+
+    package func run() {
+        guard var keys = state.take() else { preconditionFailure("a command runs once") }
+        do throws(DecodeError) {
+            switch work {
+            case .committed(let entry): try keys.apply(index: entry.index, data: entry.data, into: &effects)
+            case .ahead(let index, let data): try keys.apply(index: index, data: data, into: &effects)
+            case .read(let read, let time):
+                outcome = read.unit.withUnsafeBytes { try? keys.read($0, from: read.relay, now: time) } ?? .unknown
+            }
+        } catch {
+            failure = error
+        }
+        state = keys
+    }
+
+    func takeState() -> KeyPartition {
+        guard let keys = state.take() else { preconditionFailure("the state is taken once") }
+        return keys
+    }
+}
+
+/// Something that takes long to free, such as a list of ten million elements. Whoever holds this object holds no
+/// reference to it after `free`, so the thread that calls it does the work.
+package final class Garbage: @unchecked Sendable {
+    private var content: (any Sendable)?
+
+    init(_ content: consuming any Sendable) { self.content = content }
+
+    package func free() { content = nil }
+}

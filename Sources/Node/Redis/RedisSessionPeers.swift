@@ -1,0 +1,118 @@
+import ClientProtocol
+import ClusterConfiguration
+import EventLoops
+import Primitives
+import RESP
+import RedisBackplane
+
+/// Asks the other nodes of Redis mode through Redis, which is all that they share.
+///
+/// Every node listens to a channel of its own, so the channels say which nodes there are. A call goes to each of these
+/// channels. The answers come back in a stream, because Redis closes a subscriber's connection if megabytes arrive at
+/// once, and rooms would then stand still.
+struct RedisSessionPeers: SessionPeers {
+    /// A stream of answers that nobody has waited for is removed after so many milliseconds.
+    private static let answerLife: UInt64 = 5000
+
+    let bridge: RedisBridge
+    let names: RedisNames
+    let node: String
+    /// Tells this process from others. Nodes that are configured by variables may all have the same name.
+    let identity: UInt64
+
+    var count: Int { 0 }
+
+    func refusal() -> ClientError? { nil }
+
+    func ask(_ call: SessionCall, within patience: Interval) async -> [SessionReport] {
+        guard bridge.configuration.redisPubSubEnabled else { return [] }
+        let end = MonotonicClock.now() + patience
+        let number = UInt64.random(in: 0 ... .max)
+        guard var open = try? await send(call, number) else { return [SessionReport(unreached: "Redis")] }
+        var reports: [UInt64: SessionReport] = [:]
+        var (last, pause) = (Array("0".utf8), 1)
+        while !open.isEmpty, MonotonicClock.now() < end {
+            try? await Task.sleep(for: .milliseconds(pause))
+            pause = min(2 * pause, 50)
+            let read = RESPCommand("XREAD", "STREAMS", RESPArgument(names.answers(to: number)), RESPArgument(last))
+            let stream = try? await bridge.ask([read]).first?.elements
+            // RESP2 nests the stream's name and its entries one level deeper than the map of RESP3 does.
+            for entry in (stream?.count == 1 ? stream?.first?.elements : stream)?.last?.elements ?? [] {
+                last = entry.elements?.first?.bytes ?? last
+                guard let answer = entry.elements?.last?.elements?.last?.bytes.flatMap(Answer.init),
+                    reports.updateValue(answer.report, forKey: answer.identity) == nil,
+                    let row = open.firstIndex(of: answer.node)
+                else { continue }
+                open.remove(at: row)
+            }
+        }
+        return reports.values + open.map(SessionReport.init(unreached:))
+    }
+
+    /// Returns the name of each process that has to answer.
+    private func send(_ call: SessionCall, _ number: UInt64) async throws -> [String]? {
+        let listing = RESPCommand("PUBSUB", "CHANNELS", RESPArgument(names.probePattern))
+        guard let channels = try await bridge.ask([listing]).first?.elements?.compactMap(\.bytes) else { return nil }
+        var question = ByteWriter([RedisNames.callMark])
+        question.write(identity)
+        question.write(number)
+        question.writeString(call.method.rawValue)
+        question.writeRaw(call.body)
+        // The reply to PUBLISH would also count an operator who listens to all channels.
+        let replies = try await bridge.ask(
+            channels.map { RESPCommand("PUBSUB", "NUMSUB", RESPArgument($0)) }
+                + channels.map { RESPCommand("PUBLISH", RESPArgument($0), RESPArgument(question.bytes)) }
+        )
+        var listeners = zip(channels, replies).flatMap { channel, reply in
+            let count = Int(clamping: reply.elements?.last?.number ?? 0)
+            return repeatElement(names.node(ofProbe: channel), count: max(0, min(count, 1000)))
+        }
+        if let own = listeners.firstIndex(of: node) { listeners.remove(at: own) }
+        return listeners
+    }
+
+    /// Answers a call that has arrived on this node's channel.
+    func answer(_ question: [UInt8], from sessions: ClusterSessions) async {
+        let call = try? question.decoded { (reader) throws(DecodeError) in
+            _ = try reader.readByte()
+            return (
+                asker: try reader.read(UInt64.self), number: try reader.read(UInt64.self),
+                method: try reader.readBytes(limit: 64, "method"),
+                body: [UInt8](try reader.readRaw(count: reader.remaining))
+            )
+        }
+        guard let call, call.asker != identity,
+            let report = await sessions.answerPeer(String(decoding: call.method, as: UTF8.self), call.body)
+        else { return }
+        var answer = ByteWriter()
+        answer.write(identity)
+        answer.writeString(node)
+        answer.writeRaw(report)
+        let key = RESPArgument(names.answers(to: call.number))
+        // If this fails, the asker names this node as unreached.
+        _ = try? await bridge.ask([
+            RESPCommand("XADD", key, "*", "answer", RESPArgument(answer.bytes)),
+            RESPCommand("PEXPIRE", key, RESPArgument(RedisSessionPeers.answerLife)),
+        ])
+    }
+
+    fileprivate struct Answer {
+        var identity: UInt64
+        var node: String
+        var report: SessionReport
+    }
+}
+
+extension RedisSessionPeers.Answer {
+    fileprivate init?(_ bytes: [UInt8]) {
+        let answer = try? bytes.decoded { (reader) throws(DecodeError) in
+            Self(
+                identity: try reader.read(UInt64.self),
+                node: String(decoding: try reader.readBytes(limit: 1024, "node"), as: UTF8.self),
+                report: try SessionReport(from: &reader)
+            )
+        }
+        guard let answer else { return nil }
+        self = answer
+    }
+}

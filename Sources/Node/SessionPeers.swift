@@ -1,0 +1,65 @@
+import Admin
+import Broker
+import ClientProtocol
+import PeerProtocol
+import Primitives
+
+/// The way to the other nodes, for calls about connections.
+protocol SessionPeers: Sendable {
+    /// How many other nodes a call occupies.
+    var count: Int { get }
+    /// Returns why calls cannot be passed on, or nil.
+    func refusal() -> ClientError?
+    /// Returns the reports of all other nodes. One that does not answer in time has a report that says so.
+    func ask(_ call: SessionCall, within patience: Interval) async -> [SessionReport]
+}
+
+extension SessionReport {
+    init(unreached node: String) {
+        self.init()
+        unreached = [node]
+    }
+}
+
+/// Asks the members of a cluster over the mesh.
+struct MeshSessionPeers: SessionPeers {
+    /// The first feature level whose programs know these requests.
+    private static let featureLevel: UInt16 = 3
+
+    let node: String
+    let members: ClusterMembers
+    /// Nil if the node has no peers.
+    let relay: AdminRelay?
+
+    private var others: [String] { relay == nil ? [] : members.list.nodes.map(\.name).filter { $0 != node } }
+    var count: Int { others.count }
+
+    func refusal() -> ClientError? {
+        if others.isEmpty || members.list.featureLevel >= MeshSessionPeers.featureLevel { return nil }
+        let message = "this needs feature level 3: upgrade all nodes, and see cluster.highest_feature_level"
+        return ClientError(code: 108, message: message)
+    }
+
+    func ask(_ call: SessionCall, within patience: Interval) async -> [SessionReport] {
+        let request = AdminRequest(call)
+        return await withTaskGroup(of: SessionReport.self) { group in
+            for name in others {
+                group.addTask {
+                    guard let reply = await relay?.pass(request, to: name, within: patience), reply.status == 200,
+                        let report = try? reply.body.decoded({ (reader) throws(DecodeError) in
+                            try SessionReport(from: &reader)
+                        })
+                    else { return SessionReport(unreached: name) }
+                    return report
+                }
+            }
+            return await group.reduce(into: []) { $0.append($1) }
+        }
+    }
+}
+
+extension AdminRequest {
+    init(_ call: SessionCall) {
+        self.init(isPost: true, target: AdminDispatcher.sessions + call.method.rawValue, body: Array(call.body))
+    }
+}

@@ -1,0 +1,89 @@
+import Keys
+import Primitives
+import Testing
+
+struct EffortTests {
+    private var keys = KeyPartition(partition: PartitionID(0))
+
+    /// Each of `list`, `set`, `hash`, `zset` and `stream` has 100 elements, and `few` has one.
+    init() throws {
+        var batch = KeyBatchWriter(timestamp: 1, chance: 1)
+        batch.begin(seed: 1)
+        batch.level(3)
+        var effects: [KeyPartition.Effect] = []
+        try keys.apply(index: 1, data: batch.bytes, into: &effects)
+        for number in 1...100 {
+            for line in ["RPUSH list #", "SADD set #", "HSET hash # x", "ZADD zset # #", "XADD stream # a b"] {
+                try run(line.replacing("#", with: "\(number)"))
+            }
+        }
+        try run("SADD few 1")
+    }
+
+    private func arguments(_ line: String) -> [[UInt8]] {
+        line.split(separator: " ").map { Array($0.replacing("_", with: " ").utf8) }
+    }
+
+    private func entry(_ item: KeyUnit.Item) -> [UInt8] {
+        var unit = KeyUnit(kind: .commands)
+        unit.items = [.command(database: 0, arguments: arguments("GET key")), item]
+        var batch = KeyBatchWriter(timestamp: 1, chance: 1)
+        batch.uses([(0, Array("list".utf8))])
+        batch.forget([RelayID(rawValue: 9)])
+        batch.unit(
+            relay: RelayID(rawValue: 1),
+            sequence: keys.applied,
+            acknowledgedBelow: keys.applied,
+            unit.encoded()[...]
+        )
+        return batch.bytes
+    }
+
+    private mutating func run(_ line: String) throws {
+        var effects: [KeyPartition.Effect] = []
+        let data = entry(.command(database: 0, arguments: arguments(line)))
+        try keys.apply(index: keys.applied + 1, data: data, into: &effects)
+    }
+
+    private func isSlow(_ line: String, limit: Int = 50) -> Bool {
+        let alone = keys.isSlow(entry: entry(.command(database: 0, arguments: arguments(line))), limit: limit)
+        let watch = KeyUnit.Watch(database: 0, key: [1], version: 300)
+        let transaction = entry(.transaction(watches: [watch], commands: [(0, arguments(line))]))
+        #expect(keys.isSlow(entry: transaction, limit: limit) == alone, "a transaction is judged by its commands")
+        return alone
+    }
+
+    @Test("commands that visit many elements are slow")
+    func slow() {
+        for line in [
+            "HGETALL hash", "smembers set", "SUNIONSTORE few few set", "SINTERSTORE few set set", "ZINTER 2 zset set",
+            "LRANGE list 0 -1", "LRANGE list -60 1000", "LTRIM list 0 9", "ZRANGESTORE few zset 0 -1",
+            "ZRANGEBYSCORE zset -inf +inf", "XRANGE stream - +", "SORT list", ".as 1 +@all HGETALL hash",
+            ".sizes x .tell HGETALL hash", "DEL" + String(repeating: " key", count: 50),
+        ] { #expect(isSlow(line), "\(line)") }
+        #expect(isSlow("KEYS *", limit: 6) && !isSlow("KEYS *", limit: 7))
+    }
+
+    @Test("everyday commands on large values are not")
+    func quick() {
+        for line in [
+            "HGET hash 1", "SMEMBERS few", "HGETALL missing", "SINTER set few", "LRANGE list 0 9", "LRANGE list 90 -1",
+            "LRANGE list 5 1", "LTRIM list 0 98", "ZREVRANGE zset 0 9 WITHSCORES", "XRANGE stream - + COUNT 5",
+            "ZRANGEBYSCORE zset -inf +inf LIMIT 0 5", "ZRANGEBYSCORE zset -inf 3", "LRANGE", "LRANGE list", ".as",
+            "LRANGE list -9223372036854775808 -9223372036854775808", "LRANGE list 9223372036854775807 0",
+        ] { #expect(!isSlow(line), "\(line)") }
+    }
+
+    @Test("a script with a loop is slow until it has run quickly, and for a while after a slow run")
+    mutating func scripts() throws {
+        let loop = "EVAL for_i=1,ARGV[1]_do_end 0 "
+        #expect(!isSlow("EVAL return_1 0") && isSlow(loop + "1"))
+        try run(loop + "1")
+        #expect(!isSlow(loop + "1"))
+        try run(loop + "1000000")
+        for _ in 0..<99 { try run(loop + "1") }
+        #expect(isSlow(loop + "1"))
+        try run(loop + "1")
+        #expect(!isSlow(loop + "1"))
+    }
+}
