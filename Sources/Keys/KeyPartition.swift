@@ -91,9 +91,9 @@ package struct KeyPartition: Sendable {
 
     /// Returns the large values that the last entry has removed, if there are any.
     package mutating func takeGarbage() -> [Value]? {
-        guard !keyspace.garbage.isEmpty else { return nil }
-        defer { keyspace.garbage = [] }
-        return keyspace.garbage
+        guard keyspace.garbage.bytes > 0 else { return nil }
+        defer { keyspace.garbage = ([], 0) }
+        return keyspace.garbage.values
     }
 
     /// True if there are streams of relays that may have to be forgotten, so that housekeeping is needed.

@@ -72,7 +72,7 @@ package struct Keyspace: Sendable {
     /// Nil while nobody asks for the names of changed keys.
     var changes: KeyChanges?
     /// Large values that were removed. Freeing them takes long, so the caller may do it elsewhere.
-    var garbage: [Value] = []
+    var garbage: (values: [Value], bytes: Int) = ([], 0)
 
     /// What a database knows about a key, besides its value.
     package struct Object: Sendable {
@@ -93,6 +93,12 @@ package struct Keyspace: Sendable {
         }
 
         mutating func use(_ use: KeyUse) { if case .time(let time) = use { note(time) } }
+
+        /// A command has changed the key.
+        mutating func note(version: UInt64, _ use: KeyUse) {
+            self.version = version
+            self.use(use)
+        }
 
         mutating func note(_ use: UInt32) {
             usedAt = use
@@ -343,13 +349,12 @@ package struct Keyspace: Sendable {
         }
         if let slot = known {
             let former = databases[database].objects.valueBytes(at: slot, costs)
-            if former >= Keyspace.garbageBytes { keepAsGarbage(database, at: slot) }
+            keepIfLarge(database, at: slot, bytes: former)
             keyBytes += costs.value(value) - former
-            let use = usedNow
+            let (version, use) = (version, usedNow)
             databases[database].objects.change(slot) { chunk, index in
                 chunk.setValue(value, at: index)
-                chunk[index].version = version
-                chunk[index].use(use)
+                chunk.changeFixed(at: index) { $0.note(version: version, use) }
             }
             if !keepsDeadline { setDeadline(database, key, slot, expiresAt) }
             signalReady(database, key)
@@ -371,7 +376,7 @@ package struct Keyspace: Sendable {
         guard let slot = find(database, key) else { return false }
         let bytes = databases[database].objects.byteCount(at: slot, costs)
         keyBytes -= bytes
-        if bytes >= Keyspace.garbageBytes { keepAsGarbage(database, at: slot) }
+        keepIfLarge(database, at: slot, bytes: bytes)
         if databases[database].objects[slot].expiresAt != 0 { noteStaleDeadline(database, key) }
         if databases[database].objects.nextDeadline(at: slot) != 0 { databases[database].hashDeadlines[key] = 0 }
         databases[database].objects.remove(at: slot)
@@ -381,13 +386,15 @@ package struct Keyspace: Sendable {
         return true
     }
 
-    /// A value of this size has so many parts that it is worth another thread to free them.
-    private static let garbageBytes = 1 << 20
-
-    private mutating func keepAsGarbage(_ database: Int, at slot: Int32) {
+    /// Keeps a value that is about to go if it has so many parts that another thread should free them. There is a
+    /// bound, because a script may overwrite a large set with its union thousands of times within one entry.
+    private mutating func keepIfLarge(_ database: Int, at slot: Int32, bytes: Int) {
+        guard bytes >= 1 << 20, garbage.bytes < 64 << 20 else { return }
         let value = value(database, at: slot)
         // A string is freed in one step.
-        if value.stringBytes == nil { garbage.append(value) }
+        guard value.stringBytes == nil else { return }
+        garbage.values.append(value)
+        garbage.bytes += bytes
     }
 
     /// Notes that a command has changed the value of `key`: WATCH sees a new version, and waiters are checked.
@@ -395,10 +402,9 @@ package struct Keyspace: Sendable {
         version &+= 1
         let isLast = databases[database].objects.holds(key, at: lastChanged)
         if let slot = isLast ? lastChanged : find(database, key) {
-            let use = usedNow
+            let (version, use) = (version, usedNow)
             databases[database].objects.change(slot) { chunk, index in
-                chunk[index].version = version
-                chunk[index].use(use)
+                chunk.changeFixed(at: index) { $0.note(version: version, use) }
             }
         }
         signalReady(database, key)

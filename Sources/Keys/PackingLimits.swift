@@ -26,8 +26,9 @@ extension Keyspace {
         return PackingLimits(
             integers: configuration.setMaxIntsetEntries,
             words: PackingLimits.wordsMax,
-            sortedMembers: configuration.zsetMaxListpackEntries,
-            sortedMemberBytes: configuration.zsetMaxListpackValue
+            // Each change moves the whole piece, and loading one searches it for each member.
+            sortedMembers: min(configuration.zsetMaxListpackEntries, 1024),
+            sortedMemberBytes: min(configuration.zsetMaxListpackValue, 1024)
         )
     }
 
@@ -50,7 +51,7 @@ extension Keyspace {
                 guard let packed = value.packed(within: packing) else { continue }
                 keyBytes += costs.value(packed) - costs.value(value)
                 databases[database].objects.setValue(packed, at: Int32(slot))
-                left -= packingCost
+                left -= packingCost + packed.elementCount
             }
             databases[database].olderCount = slot
             if slot > 0 { return true }

@@ -74,7 +74,8 @@ final class ScriptEngine: @unchecked Sendable {
 
     /// Notes how long the script or function of this call has just taken.
     func noteRun(_ call: Call, isFunction: Bool) {
-        history.note(call[1], instructions: (isFunction ? functionInterpreter : interpreter).usedInstructions)
+        let instructions = (isFunction ? functionInterpreter : interpreter).usedInstructions
+        history.note(call[1], instructions: instructions, visits: run.pointee.visits)
     }
 
     // MARK: Functions

@@ -9,26 +9,28 @@ struct ScriptHistory {
     /// A script that was slow once counts as slow until it has been quick so many times in a row.
     private static let probation = 100
     private static let scriptsMax = 4096
-    private static let loopWords = ["for", "while", "repeat", "function"].map { Array($0.utf8) }
+    private static let slowWords = ["for", "while", "repeat", "function", "'keys'", "'KEYS'", "\"keys\"", "\"KEYS\""]
+        .map { Array($0.utf8) }
 
     /// The quick runs that each script still owes, by its checksum.
     private var owed: [UInt32: Int] = [:]
 
-    /// A script that has not run yet counts as slow, unless its text shows that it has no loop. Some programs send
+    /// A script that has not run yet counts as slow, unless its text shows no loop and no call of KEYS. Some programs send
     /// another text with each call.
-    func isSlow(_ script: UnsafeRawBufferPointer) -> Bool {
-        if let runs = owed[CRC32C.checksum(script, seed: 0)] { return runs > 0 }
+    func isSlow(_ script: [UInt8]) -> Bool {
+        if let runs = owed[CRC32C.checksum(script)] { return runs > 0 }
         let isText = script.contains(UInt8(ascii: " ")) || script.contains(UInt8(ascii: "("))
         return !isText
-            || ScriptHistory.loopWords.contains { word in
+            || ScriptHistory.slowWords.contains { word in
                 script.indices.contains { script[$0] == word[0] && script[$0...].starts(with: word) }
             }
     }
 
-    mutating func note(_ script: [UInt8], instructions: Int) {
+    /// - Parameter visits: the elements that its commands have visited, each of which takes as long as 25 instructions.
+    mutating func note(_ script: [UInt8], instructions: Int, visits: Int) {
         if owed.count >= ScriptHistory.scriptsMax { owed = [:] }
-        let isSlow = instructions >= ScriptHistory.slowInstructions
-        let name = script.withUnsafeBytes { CRC32C.checksum($0, seed: 0) }
+        let isSlow = instructions / 25 + visits >= ScriptHistory.slowInstructions / 25
+        let name = CRC32C.checksum(script)
         owed[name] = isSlow ? ScriptHistory.probation : max(0, owed[name, default: 0] - 1)
     }
 }

@@ -23,6 +23,8 @@ struct ScriptRun {
     private var hasWritten = false
     /// The answer to TIME, which is the same during the whole run. 0: nobody has asked yet.
     private var time: Int64 = 0
+    /// The elements that its commands have visited, by this replica's estimate. No limit may depend on it.
+    private(set) var visits = 0
     /// True while the code of a library runs, which registers functions and calls no commands.
     var isLoading = false
     private(set) var registered: [(function: FunctionLibraries.Function, callback: LuaValue)] = []
@@ -49,6 +51,7 @@ struct ScriptRun {
         isOutOfMemory = keys.pointee.isOutOfMemory
         hasWritten = false
         time = 0
+        visits = 0
     }
 
     /// For a library that is only loaded.
@@ -124,6 +127,7 @@ struct ScriptRun {
             return nil
         }
         if tellsCalls { tellCall() }
+        visits += min(keys.pointee.visits(of: command), 1 << 32)
         let bytesBefore = keys.pointee.keyBytes
         keys.pointee.run(row, command, &reply)
         let growth = abs(keys.pointee.keyBytes - bytesBefore)

@@ -80,11 +80,11 @@ struct LexRange {
 
 extension SortedSetValue {
     fileprivate func count(below text: [UInt8]) -> Int {
-        text.withUnsafeBufferPointer { text in rank { _, member in member.precedes(text) } }
+        text.withUnsafeBufferPointer { text in lexRank { $0.precedes(text) } }
     }
 
     fileprivate func count(upTo text: [UInt8]) -> Int {
-        text.withUnsafeBufferPointer { text in rank { _, member in !text.precedes(member) } }
+        text.withUnsafeBufferPointer { text in lexRank { !text.precedes($0) } }
     }
 }
 

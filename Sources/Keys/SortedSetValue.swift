@@ -98,6 +98,21 @@ package struct SortedSetValue: ContainerValue {
         }
     }
 
+    /// The same by members alone. With different scores, they are in no order, and the result is arbitrary, as in Redis.
+    /// But it must not depend on how the rows are divided, which differs after a snapshot.
+    @inline(__always)
+    func lexRank(_ before: (BorrowedBytes) -> Bool) -> Int {
+        guard let rows = table?.rows, rows.count > 1, rows[0].score != rows[rows.count - 1].score else {
+            return rank { _, member in before(member) }
+        }
+        var (low, high) = (0, rows.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if rows[middle].member.withUnsafeBufferPointer(before) { low = middle + 1 } else { high = middle }
+        }
+        return low
+    }
+
     /// Calls `body` for the rows with these ranks, from last to first if `reversed` is true.
     func forEach<Failure: Error>(
         _ ranks: Range<Int>,

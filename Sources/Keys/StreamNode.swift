@@ -177,6 +177,15 @@ struct StreamNode: Sendable {
         footprint += footprint(of: range.lowerBound..<min(count, range.lowerBound + 1))
         deletedCount += range.count
         newestID = id(at: count - 1)
+        // A node without a limit of entries never closes if its stream is trimmed, and would keep all former fields.
+        guard fields.count > 2 * replyBytes + 1024 else { return }
+        var fresh = StreamNode()
+        forEach(0..<count) { entry in
+            fresh.append(entry.id, entry.words[...])
+            return true
+        }
+        fresh.noteDeleted(deletedCount, lastID: lastID)
+        self = fresh
     }
 
     /// Takes over what a snapshot says about entries that are gone.

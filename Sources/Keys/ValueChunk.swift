@@ -101,6 +101,14 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
         }
     }
 
+    /// Changes the facts other than the deadline, which takes longer to find.
+    @inline(__always)
+    mutating func changeFixed(at index: Int, _ body: (inout Facts) -> Void) {
+        var facts = Facts(rows[index].fixed, expiresAt: 0)
+        body(&facts)
+        rows[index].fixed = facts.fixed
+    }
+
     @inline(__always)
     private func deadline(_ index: Int) -> Int64 {
         guard rows[index].hasDeadline else { return 0 }

@@ -116,8 +116,10 @@ extension CommandContext {
     private func maySee(_ entry: BigKeys.Entry) -> Bool {
         if user.allowsEverything { return true }
         let (command, number) = table.ruled(entry.row, [])
-        return entry.key.count < BigKeys.keyBytes
-            && user.refusal(number, command, [Array(command.name.utf8), entry.key]) == nil
+        var call = [Array(command.name.utf8), entry.key]
+        // SET only reads with this option.
+        if command.name == "set" { call += [[], Array("get".utf8)] }
+        return entry.key.count < BigKeys.keyBytes && user.refusal(number, command, call) == nil
     }
 
     private static func advice(for group: Command.Group) -> String {

@@ -201,7 +201,10 @@ extension RESPConnection {
                 let end = index == unit.rows.count - 1 ? raw.count : ReplyScanner.end(raw, from: start) ?? raw.count
                 let reply = UnsafeRawBufferPointer(rebasing: raw[start..<end])
                 shard.metrics.count(Int(row), microseconds: each, reply: reply)
-                if reply.count >= shortest { hasLongReply = true }
+                if reply.count >= shortest, !hasLongReply {
+                    let elements = ReplyScanner.elementCount(reply, at: 0)
+                    hasLongReply = shard.settings.bigKeys.areReached(bytes: reply.count, elements: elements)
+                }
                 start = end
             }
         }

@@ -58,7 +58,8 @@ struct EffortTests {
         for line in [
             "HGETALL hash", "smembers set", "SUNIONSTORE few few set", "SINTERSTORE few set set", "ZINTER 2 zset set",
             "LRANGE list 0 -1", "LRANGE list -60 1000", "LTRIM list 0 9", "ZRANGESTORE few zset 0 -1",
-            "ZRANGEBYSCORE zset -inf +inf", "XRANGE stream - +", "SORT list", ".as 1 +@all HGETALL hash",
+            "ZRANGEBYSCORE zset -inf +inf", "XRANGE stream - +", "ZRANGE zset -inf inf BYSCORE LIMIT 0 -1", "SORT list",
+            ".as 1 +@all HGETALL hash",
             ".sizes x .tell HGETALL hash", "DEL" + String(repeating: " key", count: 50),
         ] { #expect(isSlow(line), "\(line)") }
         #expect(isSlow("KEYS *", limit: 6) && !isSlow("KEYS *", limit: 7))
@@ -69,7 +70,8 @@ struct EffortTests {
         for line in [
             "HGET hash 1", "SMEMBERS few", "HGETALL missing", "SINTER set few", "LRANGE list 0 9", "LRANGE list 90 -1",
             "LRANGE list 5 1", "LTRIM list 0 98", "ZREVRANGE zset 0 9 WITHSCORES", "XRANGE stream - + COUNT 5",
-            "ZRANGEBYSCORE zset -inf +inf LIMIT 0 5", "ZRANGEBYSCORE zset -inf 3", "LRANGE", "LRANGE list", ".as",
+            "ZRANGEBYSCORE zset -inf +inf LIMIT 0 5", "ZRANGEBYSCORE zset -inf 3", "ZRANGEBYSCORE zset 0 9999",
+            "ZRANGE zset 0 9999 BYSCORE", "LRANGE", "LRANGE list", ".as",
             "LRANGE list -9223372036854775808 -9223372036854775808", "LRANGE list 9223372036854775807 0",
         ] { #expect(!isSlow(line), "\(line)") }
     }
@@ -85,5 +87,30 @@ struct EffortTests {
         #expect(isSlow(loop + "1"))
         try run(loop + "1")
         #expect(!isSlow(loop + "1"))
+    }
+
+    @Test("a script without a loop is slow once its commands have visited many elements")
+    mutating func slowCalls() throws {
+        let script = "EVAL return_redis.call('sunionstore','copy'" + String(repeating: ",'set'", count: 200) + ") 0"
+        #expect(!isSlow(script))
+        try run(script)
+        #expect(isSlow(script))
+    }
+
+    @Test("the commands of an entry add up, and a flush counts what it frees")
+    mutating func sums() throws {
+        let range = (0, arguments("LRANGE list 0 29"))
+        #expect(!keys.isSlow(entry: entry(.transaction(watches: [], commands: [range])), limit: 50))
+        #expect(keys.isSlow(entry: entry(.transaction(watches: [], commands: [range, range])), limit: 50))
+        #expect(!isSlow("FLUSHALL", limit: 1000))
+        try run("RPUSH list " + String(repeating: "x", count: 300_000))
+        #expect(isSlow("FLUSHALL", limit: 1000))
+    }
+
+    @Test("an entry keeps only so much of what it has removed for another thread")
+    mutating func garbage() throws {
+        try run("RPUSH big " + String(repeating: "x", count: 8 << 20))
+        try run("EVAL for_i=1,20_do_redis.call('copy','big','copy','replace')_end 0")
+        #expect(keys.takeGarbage()?.count == 8 && keys.takeGarbage() == nil)
     }
 }

@@ -29,6 +29,8 @@ struct RedisSessionPeers: SessionPeers {
         let end = MonotonicClock.now() + patience
         let number = UInt64.random(in: 0 ... .max)
         guard var open = try? await send(call, number) else { return [SessionReport(unreached: "Redis")] }
+        // A node that is just connecting to Redis again has clients, but no channel.
+        let absent = bridge.configuration.nodes.map(\.id).filter { $0 != node && !open.contains($0) }
         var reports: [UInt64: SessionReport] = [:]
         var (last, pause) = (Array("0".utf8), 1)
         while !open.isEmpty, MonotonicClock.now() < end {
@@ -46,7 +48,7 @@ struct RedisSessionPeers: SessionPeers {
                 open.remove(at: row)
             }
         }
-        return reports.values + open.map(SessionReport.init(unreached:))
+        return reports.values + (open + absent).map(SessionReport.init(unreached:))
     }
 
     /// Returns the name of each process that has to answer.
