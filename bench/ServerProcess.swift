@@ -130,7 +130,9 @@ final class ServerProcess {
     func proportionalBytes() -> UInt64 { Self.kibibytes("Pss:", in: "/proc/\(pid)/smaps_rollup") * 1024 }
 
     /// Without the pages of the program and its libraries.
-    func ownBytes() -> UInt64 { Self.kibibytes("RssAnon:", in: "/proc/\(pid)/status") * 1024 }
+    func ownBytes() -> UInt64 { Self.ownBytes(of: pid) }
+
+    static func ownBytes(of pid: pid_t) -> UInt64 { kibibytes("RssAnon:", in: "/proc/\(pid)/status") * 1024 }
 
     func descriptorCount() -> Int {
         (try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").count) ?? 0

@@ -15,8 +15,8 @@ struct ScriptHistory {
     /// The quick runs that each script still owes, by its checksum.
     private var owed: [UInt32: Int] = [:]
 
-    /// A script that has not run yet counts as slow, unless its text shows no loop and no call of KEYS. Some programs send
-    /// another text with each call.
+    /// A script that has not run yet counts as slow, unless its text shows no loop and no call of KEYS. Some programs
+    /// send another text with each call.
     func isSlow(_ script: [UInt8]) -> Bool {
         if let runs = owed[CRC32C.checksum(script)] { return runs > 0 }
         let isText = script.contains(UInt8(ascii: " ")) || script.contains(UInt8(ascii: "("))

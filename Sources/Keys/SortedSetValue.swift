@@ -98,8 +98,8 @@ package struct SortedSetValue: ContainerValue {
         }
     }
 
-    /// The same by members alone. With different scores, they are in no order, and the result is arbitrary, as in Redis.
-    /// But it must not depend on how the rows are divided, which differs after a snapshot.
+    /// The same by members alone. With different scores, they are in no order, and the result is arbitrary, as in
+    /// Redis. But it must not depend on how the rows are divided, which differs after a snapshot.
     @inline(__always)
     func lexRank(_ before: (BorrowedBytes) -> Bool) -> Int {
         guard let rows = table?.rows, rows.count > 1, rows[0].score != rows[rows.count - 1].score else {

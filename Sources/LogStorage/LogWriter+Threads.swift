@@ -341,7 +341,7 @@ extension LogWriter {
         }
     }
 
-    private func wakeKeeper() {
+    func wakeKeeper() {
         chores.with { chores in
             chores.mayFlush = true
             return ((), true)

@@ -194,6 +194,14 @@ package final class LogWriter: Sendable {
         }
     }
 
+    /// Begins the next write-ahead file. The entries of the present one then move to segments, and leave the memory.
+    package func sealFile(completion: @escaping Completion<Void>) {
+        request(completion) { (_) throws(StorageError) in
+            try self.onWriter { (store) throws(StorageError) in try store.beginFile() }
+            self.wakeKeeper()
+        }
+    }
+
     /// Does long work on a thread of its own, as `saveSnapshot` does, so that no event loop has to wait for it.
     package func runBehindOthers<Result>(
         _ work: @escaping @Sendable () -> Result,

@@ -64,6 +64,7 @@ extension NodeService {
             },
             sessions: sessions,
             identity: storage.identity,
+            log: node.writer,
             leadership: shards.leadership,
             control: NodeControl(members: members, records: node.records, inboxes: inboxes, report: report),
             backup: NodeBackup(node, relay),

@@ -1,4 +1,5 @@
 import Admin
+import LogStorage
 
 /// What serves a node's hubs (the brokers of a cluster, or Redis), as seen by the client listeners and the admin port.
 struct NodeBackplane: Sendable {
@@ -13,6 +14,7 @@ struct NodeBackplane: Sendable {
 
     // Nil in Redis mode.
     var identity: NodeIdentity?
+    var log: LogWriter?
     var leadership: NodeDrain.Leadership?
     var control: NodeControl?
     var backup: NodeBackup?

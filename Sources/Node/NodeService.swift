@@ -67,7 +67,7 @@ package enum NodeService {
         parts.add(.admin) { await admin.stop() }
 
         setup.logger.notice("node is up", metadata: metadata(setup, backplane, doors))
-        let memory = Task { try await SpareMemory.release() }
+        let memory = Task { try await SpareMemory.release(backplane.log) }
         let keys = Task { try await setup.tokens?.follow(setup.live, backplane.edges.first?.shard, setup.logger) }
         let certificates = Task { try await setup.certificates?.follow(setup.live, setup.logger) }
         let meshCertificates = Task { try await setup.meshCertificates?.follow(setup.live, setup.logger) }

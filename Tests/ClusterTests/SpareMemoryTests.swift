@@ -3,6 +3,18 @@ import Testing
 @testable import Node
 
 @Suite struct SpareMemoryTests {
+    @Test("after a burst, the log is sealed once and memory is released a few times, but not while writes go on")
+    func lull() {
+        var lull = Lull()
+        func look(_ worked: Double, _ kibibytes: UInt64) -> String {
+            let steps = lull.look(worked: worked, logBytes: kibibytes << 10)
+            return steps.sealsLog ? "seal" : steps.releases ? "release" : "-"
+        }
+        #expect([look(0, 0), look(0, 1000), look(0, 1000)] == ["-", "-", "-"])
+        #expect([look(0.1, 3000), look(0.1, 5000), look(1, 5000)] == ["-", "-", "-"])
+        #expect((0..<5).map { look(0, 5001 + $0) } == ["seal", "release", "release", "release", "-"])
+    }
+
     @Test("a quiet node gives spare memory back in every round, and a busy one within a minute if it is much")
     func rounds() {
         let minute = 60 / SpareMemory.interval

@@ -74,7 +74,7 @@ struct Swarm {
             Swarm.add([.leaderChurn, .kill, .slowLink, .pause], to: &faults)
             Swarm.add([.readHead], to: &operations)
         case .breakPromise:
-            Swarm.add([.isolate, .oneWay, .leaderChurn], to: &faults)
+            faults = [.pause, .isolate]
             Swarm.add([.readHead, .keys], to: &operations)
         case .ignoreDamage: Swarm.add([.bitFlip, .kill], to: &faults)
         case .trustOldDisk, .trustCopy, nil: break
@@ -118,7 +118,7 @@ struct Swarm {
             broker.keyMemory = MemoryLimit(bytes: 60 << 10, policy: policy)
         }
         // Only a lease that outlasts an election shows whether promises are kept.
-        broker.leasePromise = .milliseconds(options.planted == .breakPromise ? 400 : chance.pick([20, 20, 100, 250]))
+        broker.leasePromise = .milliseconds(options.planted == .breakPromise ? 5000 : chance.pick([20, 20, 100, 250]))
         // By their numbers of arguments, all commands are slow, or most writes, or none.
         broker.slowElements = chance.pick([2, 3, 20_000, 20_000])
     }

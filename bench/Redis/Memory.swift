@@ -5,9 +5,10 @@ struct Memory: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Measures the memory of each value type at one node, at redis-server and at Valkey.",
         discussion: """
-            Memory is the growth of VmRSS, or of used_memory, over the empty server. Each data set gets servers of its \
-            own, and all of them run at once, which takes about 3 GiB at full scale. The peers have no persistence. \
-            At a small scale, what a server needs for its first commands outweighs the keys.
+            Memory is the growth of RssAnon, or of used_memory, over the empty server. VmRSS would flatter a node, \
+            which drops pages of its program soon after its start. Each data set gets servers of its own, and all of \
+            them run at once, which takes about 3 GiB at full scale. The peers have no persistence. At a small \
+            scale, what a server needs for its first commands outweighs the keys.
             """
     )
 
@@ -142,7 +143,7 @@ private struct MemoryProbe {
     func read(after seconds: Double) -> BackgroundTask<MemoryReading> {
         BackgroundTask { [pid = process.pid, port] in
             Clock.sleep(milliseconds: UInt32(seconds * 1000))
-            let resident = ServerProcess.residentBytes(of: pid)
+            let resident = ServerProcess.ownBytes(of: pid)
             let info = try RedisLink(port: port, timeoutMilliseconds: 60_000).call(["INFO", "memory"])
             let field = "used_memory:"
             guard let used = info.first(where: { $0.hasPrefix(field) }).flatMap({ Double($0.dropFirst(field.count)) })
