@@ -58,8 +58,8 @@ enum SpareMemory {
     }
 }
 
-/// Notices when a burst of work has ended, such as a load or the deletion of many keys. The log keeps the entries of its
-/// newest file in memory, which may take as much as the keys that they have made.
+/// Notices when a burst of work has ended, such as a load or the deletion of many keys. The log keeps the entries of
+/// its newest file in memory, which may take as much as the keys that they have made.
 struct Lull {
     /// The time between two looks.
     static let seconds = 2

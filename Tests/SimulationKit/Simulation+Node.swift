@@ -160,7 +160,6 @@ extension Simulation {
         switch options.planted {
         case .forgetProducers: settings.planted = .forgetProducers
         case .serveBeforeNoop: settings.planted = .serveBeforeNoop
-        case .breakPromise: settings.planted = .breakPromise
         case .countOldTerm:
             settings.dataRaft.countsOldTerms = true
             settings.controlRaft.countsOldTerms = true

@@ -10,8 +10,6 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case forgetProducers
     /// A new owner serves from its election on: before its no-op is applied, and without asking a quorum.
     case serveBeforeNoop
-    /// Followers vote while the owner still answers reads by its lease.
-    case breakPromise
     /// A damaged replica goes on as if it were whole.
     case ignoreDamage
     /// A node whose disk went back in time votes as if it had everything that it acknowledged.

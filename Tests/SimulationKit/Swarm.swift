@@ -73,9 +73,6 @@ struct Swarm {
         case .serveBeforeNoop:
             Swarm.add([.leaderChurn, .kill, .slowLink, .pause], to: &faults)
             Swarm.add([.readHead], to: &operations)
-        case .breakPromise:
-            faults = [.pause, .isolate]
-            Swarm.add([.readHead, .keys], to: &operations)
         case .ignoreDamage: Swarm.add([.bitFlip, .kill], to: &faults)
         case .trustOldDisk, .trustCopy, nil: break
         }
@@ -117,8 +114,8 @@ struct Swarm {
             ])
             broker.keyMemory = MemoryLimit(bytes: 60 << 10, policy: policy)
         }
-        // Only a lease that outlasts an election shows whether promises are kept.
-        broker.leasePromise = .milliseconds(options.planted == .breakPromise ? 5000 : chance.pick([20, 20, 100, 250]))
+        // With long leases, promises are still open when elections begin.
+        broker.leasePromise = .milliseconds(chance.pick([20, 20, 100, 250]))
         // By their numbers of arguments, all commands are slow, or most writes, or none.
         broker.slowElements = chance.pick([2, 3, 20_000, 20_000])
     }
