@@ -109,16 +109,23 @@ final class ServerProcess {
         return text.split(separator: "\n").suffix(lines).joined(separator: "\n")
     }
 
-    /// Returns the user and system time of all threads so far, in microseconds (fields 14 and 15 of /proc/PID/stat).
+    /// Returns the user and system time of all threads so far, in microseconds.
     func processorMicroseconds() -> UInt64 {
+        let time = processorTime()
+        return time.user + time.kernel
+    }
+
+    /// The same in its two parts (fields 14 and 15 of /proc/PID/stat).
+    func processorTime() -> (user: UInt64, kernel: UInt64) {
         guard pid > 0, let text = try? String(contentsOfFile: "/proc/\(pid)/stat", encoding: .utf8),
             let end = text.lastIndex(of: ")")
-        else { return 0 }
+        else { return (0, 0) }
         // The command name may contain spaces, so fields are counted from its closing parenthesis. The first one after
         // it is field 3.
         let fields = text[text.index(after: end)...].split(separator: " ")
-        guard fields.count > 12, let user = UInt64(fields[11]), let system = UInt64(fields[12]) else { return 0 }
-        return (user + system) * 1_000_000 / UInt64(sysconf(Int32(_SC_CLK_TCK)))
+        guard fields.count > 12, let user = UInt64(fields[11]), let system = UInt64(fields[12]) else { return (0, 0) }
+        let tick = 1_000_000 / UInt64(sysconf(Int32(_SC_CLK_TCK)))
+        return (user * tick, system * tick)
     }
 
     /// Returns the resident memory (VmRSS) in bytes.

@@ -39,7 +39,7 @@ extension Broker {
             hasRoom: context.disk != .full,
             isShortOfMemory: control.featureLevel >= 3 && context.isShortOfMemory
         )
-        outbox.peers.append((peer.id, .pulse(pulse)))
+        outbox.peers.append(Envelope(peer.id, .pulse(pulse)))
     }
 
     func receivePulse(_ pulse: NodePulse, from node: NodeID) {

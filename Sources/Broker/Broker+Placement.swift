@@ -113,10 +113,8 @@ extension Broker {
     /// The number of groups that this node leads and that another node could take over at once.
     package var leadershipsToHandOver: Int { leaderships.left }
 
-    /// Bytes of the keys in the partition that has the most.
-    package var largestKeyspace: Int {
-        context.replicas.all.reduce(0) { max($0, $1.keyOwner?.withState { $0.keyspace.keyBytes } ?? 0) }
-    }
+    /// Bytes of the keys in the partition that has the most, or of their snapshot if that is larger.
+    package var largestKeyspace: Int { context.replicas.all.reduce(0) { max($0, $1.saver.keyRoom) } }
 
     /// Takes whether this node's memory is almost full.
     package func onMemory(isShort: Bool) {

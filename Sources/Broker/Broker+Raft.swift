@@ -9,6 +9,7 @@ extension Broker {
     func pump(_ replica: Replica) {
         replica.raft.advance(to: now)
         if replica.raft.role == .leader { replica.owner?.propose() }
+        if replica.raft.postponeApplying(ofAtLeast: settings.longApplyBytes) { postponedReplicas.append(replica) }
         while replica.raft.takeReadyIfAny(into: &replica.ready) {
             process(replica)
             // A commit makes room for the commands gathered in the meantime.
@@ -17,10 +18,23 @@ extension Broker {
         if replica.group != .control, !replica.isFaulty { replica.saver.consider() }
     }
 
+    /// True if entries wait for `resumeApplying`, which should be called as soon as the outbox has been sent.
+    package var hasPostponed: Bool { !postponedReplicas.isEmpty }
+
+    /// Lets the next `settle` apply the entries that have given way to the writes of the last one.
+    package func resumeApplying() {
+        while let replica = postponedReplicas.popLast() {
+            replica.raft.resumeApplying()
+            replica.mark()
+        }
+    }
+
     private func process(_ replica: Replica) {
         replica.owner?.closeReads()
         if let soft = replica.ready.softState { roleChanged(replica, soft) }
-        for message in replica.ready.messages { outbox.peers.append((message.to, .raft(replica.group, message))) }
+        for message in replica.ready.messages {
+            outbox.peers.append(Envelope(message.to, .raft(replica.group, message)))
+        }
 
         if replica.ready.mustSync {
             write(replica)
@@ -72,7 +86,7 @@ extension Broker {
                 replica.raft.step(message)
                 replica.mark()
             } else {
-                outbox.peers.append((message.to, .raft(replica.group, message)))
+                outbox.peers.append(Envelope(message.to, .raft(replica.group, message)))
             }
         }
     }
@@ -286,8 +300,9 @@ extension Broker {
 
     // MARK: Snapshots
 
-    package func onSnapshotSaved(group: GroupID, index: LogIndex, succeeded: Bool) {
-        context.replicas[group]?.saver.saved(index, succeeded: succeeded)
+    /// - Parameter bytes: the size of the encoded state, or nil if it was not saved.
+    package func onSnapshotSaved(group: GroupID, index: LogIndex, bytes: Int?) {
+        context.replicas[group]?.saver.saved(index, bytes: bytes)
     }
 
     func sendSnapshot(of replica: Replica, to node: NodeID) {
@@ -325,6 +340,7 @@ extension Broker {
                 return replica.fail(at: index, "snapshot: \(error)")
             }
         }
+        replica.saver.incomingBytes = bytes.count
         let settings = settings
         outbox.storage.append(
             .decodeState(group: group, index: index) {

@@ -47,6 +47,7 @@ package final class Broker: PeerMessageRouter {
     private var requestsUnderWay: [(shard: Int, request: RoomRequest)] = []
     private var relaysUnderWay: [Relay] = []
     private var replicasUnderWay: [Replica] = []
+    var postponedReplicas: [Replica] = []
     private var isSettling = false
     /// Partitions that this node leads although entries may be missing, and since when. Not reported yet.
     var takenInDoubt: [(partition: PartitionID, at: Instant)] = []
@@ -215,7 +216,7 @@ package final class Broker: PeerMessageRouter {
         }
         for replica in context.replicas.all {
             campaignIfDue(replica)
-            if replica.raft.sendDeferred() { replica.mark() }
+            if replica.raft.releaseDeferred() || replica.raft.awaitsPromise { replica.mark() }
             housekeep(replica)
             if syncs > 0, nextSync <= now, replica.receiver.ask() {
                 syncs -= 1
@@ -280,14 +281,16 @@ package final class Broker: PeerMessageRouter {
         peers[index].pulse = nil
         peers[index].lastHeard = now
         peers[index].upSince = now
-        if !leaderships.isStanding, settings.shard == 0 { outbox.peers.append((node, .standing(mayLead: false))) }
+        if !leaderships.isStanding, settings.shard == 0 {
+            outbox.peers.append(Envelope(node, .standing(mayLead: false)))
+        }
         sendPulse(to: peers[index], asks: true)
         if peers[index].isSuspected {
             peers[index].isSuspected = false
             outbox.events.append(.peerRecovered(node))
         }
         let list = ownedPartitions
-        if !list.isEmpty { outbox.peers.append((node, .owners(list))) }
+        if !list.isEmpty { outbox.peers.append(Envelope(node, .owners(list))) }
         copies.tellAll(node)
         campaignWhereNobodyLeads()
     }
@@ -391,7 +394,7 @@ package final class Broker: PeerMessageRouter {
     package func onPeerMessage(from node: NodeID, _ message: PeerMessage) {
         // Messages of former members are ignored: several of them could form a majority of an old configuration and
         // mislead this node.
-        guard !context.control.isFormer(node), let index = peers.firstIndex(where: { $0.id == node }) else { return }
+        guard !context.isFormer(node), let index = peers.firstIndex(where: { $0.id == node }) else { return }
         peers[index].lastHeard = now
         if peers[index].isSuspected {
             peers[index].isSuspected = false
@@ -546,8 +549,8 @@ package final class Broker: PeerMessageRouter {
 
     // MARK: Settle
 
-    /// Does all the work that the inputs since the last call made possible, and fills the outbox. The caller must empty
-    /// the outbox before the next call.
+    /// Does the work that the inputs since the last call made possible, except for what waits for `resumeApplying`, and
+    /// fills the outbox. The caller must empty the outbox before the next call.
     package func settle() {
         guard !isSettling else { return }
         isSettling = true

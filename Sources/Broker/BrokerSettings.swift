@@ -156,6 +156,8 @@ package struct BrokerSettings: Sendable {
     package var batchBytes = 128 << 10
     /// While a partition has this many uncommitted entries, further publishes are gathered for the next one.
     package var entriesInFlight: UInt64 = 1
+    /// Applying so many bytes takes longer than a turn of the loop, so that new entries are sent and written first.
+    package var longApplyBytes = 2048
     package var fetchBytes = 256 << 10
     package var pendingFetches = 65_536
     package var tailBytesPerPartition = 4 << 20

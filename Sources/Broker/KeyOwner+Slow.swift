@@ -14,6 +14,20 @@ struct SlowLane {
 
     var isBusy: Bool { running != nil }
 
+    /// A relay does not say when it gives a read up, so each gets a deadline here.
+    mutating func add(_ read: KeyOwner.Read, until deadline: Instant) {
+        var read = read
+        read.deadline = min(read.deadline, deadline)
+        reads.append(read)
+    }
+
+    /// Returns the reads that nobody waits for any more.
+    mutating func takeOverdue(at now: Instant) -> [KeyOwner.Read] {
+        guard reads.contains(where: { $0.deadline <= now }) else { return [] }
+        defer { reads.removeAll { $0.deadline <= now } }
+        return reads.filter { $0.deadline <= now }
+    }
+
     /// A relay repeats a read that takes long, and must not be served twice.
     func contains(_ read: KeyOwner.Read) -> Bool {
         guard case .relay(_, let token) = read.asker else { return false }

@@ -398,7 +398,7 @@ final class KeyOwner: Owner {
     /// Expires keys and blocked commands, and forgets the blocked commands of nodes that are gone.
     override func housekeep() {
         // If the request to the majority is lost, the heartbeats repeat it.
-        for read in reads.removeAll(where: { $0.deadline <= now }) { timeOut(read) }
+        for read in reads.removeAll(where: { $0.deadline <= now }) + slow.takeOverdue(at: now) { timeOut(read) }
         longReplies.expire(at: now)
         guard isServing else { return }
         if withState({ $0.remembersRelays }) { housekeepRelays() }
@@ -542,7 +542,7 @@ final class KeyOwner: Owner {
 
     private func answer(_ read: Read, confirmedAt index: LogIndex) {
         if let outcome = answerAsOwner(read, confirmedAt: index) { return reply(outcome, to: read.asker) }
-        guard !isSlow(unit: read.unit) else { return slow.reads.append(read) }
+        guard !isSlow(unit: read.unit) else { return slow.add(read, until: now + context.settings.requestTimeout) }
         // This node can decode what its own shim has encoded. A peer of another version may send a unit that it cannot
         // decode, and gets the outcome `.unknown`.
         let time = time
@@ -598,7 +598,7 @@ final class KeyOwner: Owner {
             // With early answers, other replicas may lack writes that were already answered, so the owner reports none.
             guard ahead == nil else { return KeyOwner.number(0) }
             // The client asks again, and has to wait no longer than necessary.
-            if replica.raft.sendDeferred() { replica.mark() }
+            if replica.raft.releaseDeferred() { replica.mark() }
             // Compares with the index at the time of the request. Under load, no replica has the entries committed
             // since.
             let peers = replica.raft.status().peers

@@ -8,7 +8,7 @@ import Rooms
 /// empties them after each input, each list in order. The arrays keep their capacity.
 package struct Outbox {
     /// To other nodes.
-    package var peers: [(to: NodeID, message: PeerMessage)] = []
+    package var peers: [Envelope] = []
     /// To the disk.
     package var storage: [StorageRequest] = []
     /// To this shard's client connections.
@@ -42,6 +42,17 @@ package struct Outbox {
         if !events.isEmpty { events.removeAll(keepingCapacity: true) }
         if !decisions.isEmpty { decisions.removeAll(keepingCapacity: true) }
         if !controlReplies.isEmpty { controlReplies.removeAll(keepingCapacity: true) }
+    }
+}
+
+/// A message for another node. An array of tuples would be copied and emptied by the runtime's generic code.
+package struct Envelope: Sendable {
+    package let to: NodeID
+    package let message: PeerMessage
+
+    init(_ to: NodeID, _ message: consuming PeerMessage) {
+        self.to = to
+        self.message = message
     }
 }
 

@@ -92,7 +92,7 @@ extension ShardContext {
         if node == settings.node {
             loopback.append(.presence(partition, message))
         } else {
-            outbox.peers.append((node, .presence(partition, message)))
+            outbox.peers.append(Envelope(node, .presence(partition, message)))
         }
     }
 }

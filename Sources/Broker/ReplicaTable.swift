@@ -72,6 +72,7 @@ final class ReplicaTable {
             context: context
         )
         rows[replica.row] = replica
+        replica.saver.noteLoaded(bytes: restored.snapshotState.count)
         all = rows.compactMap { $0 }
         if restored.isFaulty {
             context.outbox.events.append(

@@ -90,7 +90,7 @@ final class ShardContext {
         if node == settings.node {
             router.receive(message, from: node)
         } else {
-            outbox.peers.append((node, message))
+            outbox.peers.append(Envelope(node, message))
         }
     }
 
@@ -115,7 +115,7 @@ final class ShardContext {
     }
 
     func broadcast(_ message: PeerMessage) {
-        for peer in peers where peer.isUp { outbox.peers.append((peer.id, message)) }
+        for peer in peers where peer.isUp { outbox.peers.append(Envelope(peer.id, message)) }
     }
 
     // MARK: Disk
@@ -144,6 +144,9 @@ final class ShardContext {
     }
 
     // MARK: The cluster
+
+    /// Asked for each message. `control.isFormer` would copy the whole state first.
+    func isFormer(_ node: NodeID) -> Bool { control.formerNodes.contains { $0.id == node } }
 
     func isReachable(_ node: NodeID) -> Bool {
         node == settings.node || peers.contains { $0.id == node && $0.isUp }

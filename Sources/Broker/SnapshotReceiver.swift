@@ -52,7 +52,7 @@ final class SnapshotReceiver {
             leader != context.settings.node
         else { return false }
         askedAt = context.now
-        context.outbox.peers.append((leader, .snapshotRequest(replica.group)))
+        context.outbox.peers.append(Envelope(leader, .snapshotRequest(replica.group)))
         return true
     }
 

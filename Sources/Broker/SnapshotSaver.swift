@@ -21,6 +21,10 @@ final class SnapshotSaver {
     /// The version and the size of the keys at that time.
     private var savedKeyVersion: UInt64 = 0
     private var savedKeyBytes: Int
+    /// The size of the last snapshot, and that of its keys in memory. Streams can be five times as large in a snapshot.
+    private var lastSizes = (snapshot: 0, keys: 0)
+    /// The size of a leader's snapshot that is being decoded.
+    var incomingBytes = 0
 
     private var keyBytes: Int? { replica.keyOwner?.withState { $0.keyspace.keyBytes } }
     /// A snapshot contains the tables of keyed rooms, too.
@@ -37,11 +41,25 @@ final class SnapshotSaver {
     /// Counts applied rather than appended entries, so that a restart counts those that it applies again.
     func noteApplied(bytes: Int) { bytesSince += bytes }
 
+    /// The state machine has been loaded from a snapshot of this size.
+    func noteLoaded(bytes: Int) { lastSizes = (bytes, keyBytes ?? 0) }
+
+    /// The size of the keys in memory, or in a snapshot if that is more.
+    ///
+    /// The last snapshot says nothing about keys that have come since, so its excess counts twice at most. By then, the
+    /// log has usually grown enough for the next one.
+    var keyRoom: Int {
+        guard let keyBytes, lastSizes.keys > 0 else { return keyBytes ?? 0 }
+        let growth = min(2, Double(keyBytes) / Double(lastSizes.keys))
+        return keyBytes + Int(Double(max(0, lastSizes.snapshot - lastSizes.keys)) * growth)
+    }
+
     /// A leader's snapshot has replaced the state machine.
     func noteReplaced(at index: LogIndex) {
         lastIndex = index
         bytesSince = 0
         savedKeyBytes = keyBytes ?? 0
+        noteLoaded(bytes: incomingBytes)
     }
 
     /// Saves the state machine if enough has changed since the last snapshot.
@@ -98,16 +116,17 @@ final class SnapshotSaver {
         )
     }
 
-    func saved(_ index: LogIndex, succeeded: Bool) {
+    func saved(_ index: LogIndex, bytes: Int?) {
         assert(isSaving, "storage saved a snapshot that it was not given")
         isSaving = false
         defer { isSavedToDrop = false }
-        guard succeeded else {
+        guard let bytes else {
             // Counts half of the bytes again, so that the next attempt comes soon, but not at once.
             bytesSince += bytesBeingSaved / 2
             return
         }
         guard index > lastIndex else { return }
+        lastSizes = (bytes, savedKeyBytes)
         lastIndex = index
         let below = firstNeeded(behind: index)
         guard below > replica.raft.firstIndex else { return }

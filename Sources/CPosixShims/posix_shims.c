@@ -171,21 +171,53 @@ uint64_t vencejo_address_limit(void) {
     return limit.rlim_cur;
 }
 
+#define TRIM_THRESHOLD (64 << 20)
+static int arena_count = 0;
+
+// Frees a large piece in this thread's arena, and in those of `left` more threads. They all exist at the same time, so
+// glibc gives them different arenas.
+static void *visit_arenas(void *left) {
+    void *volatile piece = malloc(128 << 10);
+    pthread_t next;
+    if (left != NULL && pthread_create(&next, NULL, visit_arenas, (void *)((uintptr_t)left - 1)) == 0) {
+        pthread_join(next, NULL);
+    }
+    free(piece);
+    return NULL;
+}
+
+// malloc_trim leaves the end of all arenas but the first alone. A thread that has written a snapshot leaves tens of
+// megabytes there, which only go when something large is freed in its arena.
+static void trim_heap(void) {
+    if (arena_count > 0) {
+        mallopt(M_TRIM_THRESHOLD, 0);
+        visit_arenas((void *)(uintptr_t)(2 * arena_count));
+        mallopt(M_TRIM_THRESHOLD, TRIM_THRESHOLD);
+    }
+    malloc_trim(0);
+}
+
 void vencejo_release_heap(size_t least) {
 #if __GLIBC_PREREQ(2, 33)
     static size_t left = 0;
     size_t unused = mallinfo2().fordblks;
     if (unused < left) left = unused;
     if (unused < left + least) return;
-    malloc_trim(0);
+    trim_heap();
     left = mallinfo2().fordblks;
 #else
     (void)least;
-    malloc_trim(0);
+    trim_heap();
 #endif
 }
 
-void vencejo_bound_arenas(int count) { mallopt(M_ARENA_MAX, count); }
+void vencejo_bound_heap(int arenas) {
+    arena_count = arenas;
+    mallopt(M_ARENA_MAX, arenas);
+    // glibc raises both thresholds up to these values by itself, but no longer once `trim_heap` has set one.
+    mallopt(M_MMAP_THRESHOLD, TRIM_THRESHOLD / 2);
+    mallopt(M_TRIM_THRESHOLD, TRIM_THRESHOLD);
+}
 
 extern _Bool _swift_disableExclusivityChecking;
 

@@ -146,9 +146,9 @@ struct MessageWriter {
             object.name(name, &out)
             out.append(UInt8(ascii: "["))
         }
-        for (index, element) in elements.enumerated() {
+        for index in elements.indices {
             if format == .protobuf { tag(number, .bytes, &out) } else if index > 0 { out.append(UInt8(ascii: ",")) }
-            nested(&out) { body(element, &$0, &$1) }
+            nested(&out) { body(elements[index], &$0, &$1) }
         }
         if format == .json { out.append(UInt8(ascii: "]")) }
     }

@@ -16,7 +16,7 @@ package struct OutgoingPublication: Equatable, Sendable {
     package var attempt: UInt64 = 0
     /// The row of a keyed room that it sets or removes.
     package var key: [UInt8]?
-    package var isRemoval = false
+    package var isRemoval: Bool
 
     package init(
         data: ArraySlice<UInt8>,
@@ -25,7 +25,9 @@ package struct OutgoingPublication: Equatable, Sendable {
         time: UInt64 = 0,
         id: ArraySlice<UInt8> = [],
         tags: ArraySlice<UInt8> = [],
-        info: ClientInfo? = nil
+        info: ClientInfo? = nil,
+        key: [UInt8]? = nil,
+        isRemoval: Bool = false
     ) {
         self.data = data
         self.form = form
@@ -34,6 +36,8 @@ package struct OutgoingPublication: Equatable, Sendable {
         self.id = id
         self.tags = tags
         self.info = info
+        self.key = key
+        self.isRemoval = isRemoval
     }
 
     /// The publication as a webhook's receiver gets it.

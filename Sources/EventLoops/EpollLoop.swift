@@ -246,6 +246,7 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
     }
 
     private func runBatch() {
+        guard !batch.isEmpty else { return }
         for task in batch { task() }
         batch.removeAll(keepingCapacity: batch.capacity <= 4096)
     }

@@ -21,9 +21,9 @@ package final class Inbox<Message: Sendable>: @unchecked Sendable {
     package let capacity: Int
     private let shard: Shard
     /// Nil until `open` is called. Loop-confined.
-    private var receive: (([Message]) -> Void)?
+    @usableFromInline var receive: (([Message]) -> Void)?
     // Loop-confined. The next batch is swapped into this array, so that both arrays keep their storage.
-    private var batch: [Message] = []
+    @usableFromInline var batch: [Message] = []
 
     /// Messages wait until `open` is called, so the inbox can be given to senders before there is a receiver.
     package init(shard: Shard, capacity: Int) {
@@ -94,10 +94,14 @@ package final class Inbox<Message: Sendable>: @unchecked Sendable {
     }
 
     // The closure captures one reference, which the loop stores without allocating.
-    @usableFromInline
-    func wake() { shard.loop.execute { self.drain() } }
+    @inlinable
+    func wake() { execute { self.drain() } }
 
-    private func drain() {
+    @usableFromInline
+    func execute(_ task: @escaping @Sendable () -> Void) { shard.loop.execute(task) }
+
+    @inlinable
+    func drain() {
         guard let receive else { return }
         let spare = batch
         batch = []

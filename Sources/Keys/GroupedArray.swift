@@ -1,10 +1,12 @@
 /// An array in groups. The first write to one of two copies copies the list of groups, and a single group. With one
 /// array for millions of elements, that write would stop the event loop for a tenth of a second.
 struct GroupedArray<Element: Sendable>: Sendable {
-    /// Groups of small elements are longer, so that the list of groups stays short.
+    /// Groups of small elements are longer, so that the list of groups stays short, and so that a group that was copied
+    /// leaves a hole of whole pages, which the kernel can have back.
     private static var bits: Int {
         switch MemoryLayout<Element>.stride {
-        case ...4: 12
+        case ...4: 13
+        case ...8: 12
         case ...16: 10
         default: 9
         }

@@ -20,8 +20,18 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
     /// The number of entries per bucket above which a bucket is split.
     private static var load: Int { 1 }
 
+    private struct Link {
+        /// The lower half of the key's hash.
+        let hash: UInt32
+        /// The next place in the chain of the entry's bucket, or -1.
+        var next: Int32
+    }
+
     private(set) var seed: UInt64
     private var chunks = GroupedArray<Chunk>()
+    /// One for each entry. They are not in the chunks, because each new key changes the links of some old ones. While a
+    /// snapshot is written, a growing table would copy nearly all its chunks, and leave as many holes in the heap.
+    private var links = GroupedArray<Link>()
     /// The first entry of each bucket, or -1. There are `1 << level` + `split` buckets.
     private(set) var heads = GroupedArray<Int32>([-1])
     private(set) var level = 0
@@ -85,13 +95,11 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
     @inline(__always)
     private func find(_ key: [UInt8], _ hash: UInt64) -> Int32? {
         var slot = heads[bucket(hash)]
-        // Entries are read in place, because a copy would count references to the key and the value.
         while slot >= 0 {
-            let next = chunks.read(Self.chunk(slot)) { chunk in
-                chunk.next(after: Self.index(slot), unless: key, UInt32(truncatingIfNeeded: hash))
-            }
-            guard let next else { return slot }
-            slot = next
+            let link = links[Int(slot)]
+            // Entries are read in place, because a copy would count references to the key and the value.
+            if link.hash == UInt32(truncatingIfNeeded: hash), read(slot, { $0.hasKey(key, at: $1) }) { return slot }
+            slot = link.next
         }
         return nil
     }
@@ -126,12 +134,12 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
     /// Returns true if there is an entry at this place and it has this key.
     func holds(_ key: [UInt8], at slot: Int32) -> Bool {
         guard isPlace(slot) else { return false }
-        return read(slot) { chunk, index in chunk.next(after: index, unless: key, chunk.hash(at: index)) == nil }
+        return read(slot) { chunk, index in chunk.hasKey(key, at: index) }
     }
 
     package func key(at slot: Int32) -> [UInt8] { read(slot) { chunk, index in chunk.key(at: index) } }
 
-    private func hash(at slot: Int32) -> UInt32 { read(slot) { chunk, index in chunk.hash(at: index) } }
+    private func hash(at slot: Int32) -> UInt32 { links[Int(slot)].hash }
 
     /// Gives access to the chunk that contains this place.
     @inline(__always)
@@ -204,7 +212,11 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
         if slot != end { relink(end, to: slot, from: bucket(UInt64(hash(at: end)))) }
         let (last, isEmpty) = chunks.change(chunks.count - 1) { ($0.removeLast(), $0.count == 0) }
         if isEmpty { chunks.removeLast() }
-        if slot != end { change(slot) { chunk, index in chunk.replace(index, with: last) } }
+        let lastLink = links.removeLast()
+        if slot != end {
+            change(slot) { chunk, index in chunk.replace(index, with: last) }
+            links[Int(slot)] = lastLink
+        }
         if count == 0 {
             self = HashTable(seed: seed)
         } else {
@@ -216,9 +228,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
 
     package mutating func removeAll() { self = HashTable(seed: seed) }
 
-    private mutating func setNext(_ slot: Int32, _ next: Int32) {
-        change(slot) { chunk, index in chunk.link(index, to: next) }
-    }
+    private mutating func setNext(_ slot: Int32, _ next: Int32) { links.change(Int(slot)) { $0.next = next } }
 
     /// Replaces `slot` by `other` in the bucket's chain.
     private mutating func relink(_ slot: Int32, to other: Int32, from bucket: Int) {
@@ -285,7 +295,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
     /// Returns true if there is an entry at this place.
     func isPlace(_ slot: Int32) -> Bool { slot >= 0 && slot < count }
 
-    func next(of slot: Int32) -> Int32 { read(slot) { chunk, index in chunk.next(after: index) } }
+    func next(of slot: Int32) -> Int32 { links[Int(slot)].next }
 
     /// Takes over the buckets of an encoded table. Its entries are then added by `append`, in order.
     mutating func adopt(level: Int, split: Int, heads: [Int32]) {
@@ -305,7 +315,8 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
                 : chunks.change(chunks.count - 1) { $0.successor(capacity: Self.chunkSize) }
             chunks.append(chunk)
         }
-        chunks.change(chunks.count - 1) { $0.append(key, UInt32(truncatingIfNeeded: hash), next: next, content) }
+        chunks.change(chunks.count - 1) { $0.append(key, content) }
+        links.append(Link(hash: UInt32(truncatingIfNeeded: hash), next: next))
         count += 1
     }
 

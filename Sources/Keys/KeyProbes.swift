@@ -73,8 +73,8 @@ extension Keyspace {
 
 extension HashTable where Chunk == ObjectChunk {
     /// Reads what lookups of these hashes will read, one step for all of them after the other. While a cache line is
-    /// loading, the processor continues with everything that does not depend on it. Therefore no step uses what it
-    /// reads itself.
+    /// loading, the processor continues with everything that does not depend on it. Therefore the steps for different
+    /// keys follow each other closely.
     fileprivate func touch(_ rows: inout [KeyProbes.Probe]) {
         for row in rows.indices { rows[row].slot = heads[bucket(rows[row].hash)] }
         // A bucket has one entry on average, so two steps along its chain find most keys.

@@ -42,10 +42,10 @@ extension Keyspace {
     mutating func noteUse(_ database: Int, _ key: [UInt8], _ slot: Int32) {
         guard case .time(let now) = usedNow else { return countUse(database, key, slot) }
         if isReading {
-            guard databases[database].objects[slot].usedAt != now else { return }
+            guard databases[database].object(at: slot).usedAt != now else { return }
             databases[database].objects[slot].usedAt = now
             if configuration.maxMemory != 0, configuration.maxMemoryPolicy.isLRU { uses.note(database, key) }
-        } else if databases[database].objects[slot].loggedUse != now {
+        } else if databases[database].object(at: slot).loggedUse != now {
             databases[database].objects[slot].note(now)
         }
     }
@@ -59,7 +59,7 @@ extension Keyspace {
     mutating func countUse(_ database: Int, _ key: [UInt8], _ slot: Int32) {
         guard counted != (database, slot) else { return }
         counted = (database, slot)
-        let object = databases[database].objects[slot]
+        let object = databases[database].object(at: slot)
         let old = isReading ? object.usedAt : object.loggedUse
         var frequency = frequency(of: old)
         frequency.use(configuration, &random)

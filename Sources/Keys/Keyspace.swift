@@ -106,23 +106,6 @@ package struct Keyspace: Sendable {
         }
     }
 
-    struct Database: Sendable {
-        var objects: ObjectTable
-        var expires: ExpiryQueue
-        /// Hashes with fields that expire, by the earliest deadline of a field.
-        var hashDeadlines: Deadlines
-        /// The keys at places below this may have values that `packOlderValues` has yet to pack.
-        var olderCount = 0
-
-        init(objects: ObjectTable, expires: ExpiryQueue = ExpiryQueue()) {
-            self.objects = objects
-            self.expires = expires
-            hashDeadlines = Deadlines(seed: objects.seed)
-        }
-
-        mutating func removeAll() { self = Database(objects: ObjectTable(seed: objects.seed)) }
-    }
-
     struct DatabaseKey: Hashable, Sendable {
         var database: Int
         var key: [UInt8]
@@ -170,8 +153,7 @@ package struct Keyspace: Sendable {
         let deadline = databases[database].objects[slot].expiresAt
         guard deadline == 0 || deadline > now else { return nil }
         let isSpent =
-            databases[database].hashDeadlines.hasDue(now)
-            && databases[database].objects.isSpent(at: slot, now)
+            databases[database].hashDeadlines.hasDue(now) && databases[database].objects.isSpent(at: slot, now)
         return isSpent ? nil : slot
     }
 
@@ -189,12 +171,13 @@ package struct Keyspace: Sendable {
     /// Returns the value of a live key and counts a hit or a miss, for commands that read. `touches` is false for
     /// commands that do not count as a use of the key.
     mutating func lookUp(_ database: Int, _ key: [UInt8], touches: Bool = true) -> Value? {
-        lookUpSlot(database, key, touches: touches).map { value(database, at: $0) }
+        guard let slot = lookUpSlot(database, key, touches: touches) else { return nil }
+        return databases[database].value(at: slot)
     }
 
     /// The same, but returns the place of the key.
     mutating func lookUpSlot(_ database: Int, _ key: [UInt8], touches: Bool = true) -> Int32? {
-        if let slot = slot(database, key) {
+        if let slot = databases[database].liveSlot(key, at: now) {
             count(.hit, key)
             if touches { noteUse(database, key, slot) }
             return slot
@@ -217,13 +200,14 @@ package struct Keyspace: Sendable {
     /// calls this first. Returns the key's place if it exists.
     @discardableResult
     mutating func expireIfDue(_ database: Int, _ key: [UInt8]) -> Int32? {
-        guard let slot = find(database, key) else { return nil }
-        let deadline = databases[database].objects[slot].expiresAt
-        if deadline != 0, deadline <= now {
+        guard let (slot, isDue, areFieldsDue) = databases[database].find(key, at: now) else {
+            return nil
+        }
+        if isDue {
             expire(database, key)
             return nil
         }
-        if databases[database].hashDeadlines.hasDue(now), expireFields(database, key, slot, limit: .max) > 0,
+        if areFieldsDue, expireFields(database, key, slot, limit: .max) > 0,
             !databases[database].objects.holds(key, at: slot)
         {
             return nil
@@ -306,7 +290,7 @@ package struct Keyspace: Sendable {
     ) {
         var slot = known
         // The key is at the same place, unless the command has removed other keys.
-        if !databases[database].objects.isPlace(slot) || !databases[database].objects.isTaken(at: slot) {
+        if !databases[database].isTaken(at: slot) {
             guard let again = find(database, key) else {
                 preconditionFailure("a command's body removed the key that it holds")
             }
@@ -343,14 +327,13 @@ package struct Keyspace: Sendable {
     ) {
         let known = expireIfDue(database, key)
         version &+= 1
-        let nextDeadline = value.nextDeadline
-        if nextDeadline != (known.map { databases[database].objects.nextDeadline(at: $0) } ?? 0) {
-            databases[database].hashDeadlines[key] = nextDeadline
-        }
-        if let slot = known {
-            let former = databases[database].objects.valueBytes(at: slot, costs)
-            keepIfLarge(database, at: slot, bytes: former)
-            keyBytes += costs.value(value) - former
+        let (costs, nextDeadline) = (costs, value.nextDeadline)
+        var former: (bytes: Int, nextDeadline: Int64)?
+        if let known { former = databases[database].measureValue(at: known, costs) }
+        if nextDeadline != former?.nextDeadline ?? 0 { databases[database].hashDeadlines[key] = nextDeadline }
+        if let slot = known, let former {
+            keepIfLarge(database, at: slot, bytes: former.bytes)
+            keyBytes += costs.value(value) - former.bytes
             let (version, use) = (version, usedNow)
             databases[database].objects.change(slot) { chunk, index in
                 chunk.setValue(value, at: index)
@@ -400,7 +383,7 @@ package struct Keyspace: Sendable {
     /// Notes that a command has changed the value of `key`: WATCH sees a new version, and waiters are checked.
     mutating func touch(_ database: Int, _ key: [UInt8]) {
         version &+= 1
-        let isLast = databases[database].objects.holds(key, at: lastChanged)
+        let isLast = databases[database].holds(key, at: lastChanged)
         if let slot = isLast ? lastChanged : find(database, key) {
             let (version, use) = (version, usedNow)
             databases[database].objects.change(slot) { chunk, index in
@@ -412,7 +395,7 @@ package struct Keyspace: Sendable {
 
     /// Sets the deadline of the key at `slot`, or clears it (0), as far as the key's category allows.
     mutating func setDeadline(_ database: Int, _ key: [UInt8], _ slot: Int32, _ wanted: Int64) {
-        let old = databases[database].objects[slot].expiresAt
+        let old = databases[database].object(at: slot).expiresAt
         let deadline =
             categories.isEmpty ? wanted : categories.deadline(of: key, wanted: wanted, now: now, &random)
         if old == deadline { return }

@@ -8,6 +8,9 @@ package struct ListValue: ContainerValue {
     /// A push at the head moves the bytes of a node, so nodes are smaller than Redis's.
     private static let nodeBytes = 2048
     private static let nodeElements = 256
+    /// In a long list, pushes at the head gather in a node of this size, which joins the next one when it is full. Of a
+    /// thousand queues, only these bytes then have to stay in the processor's cache.
+    private static let headBytes = 256
 
     /// No node is empty, except the only one of an empty list.
     private var head: Listpack
@@ -30,7 +33,7 @@ package struct ListValue: ContainerValue {
         payload = head.payload
     }
 
-    package var packedBytes: PackedBytes? { others.isEmpty ? head.bytes : nil }
+    package var packedBytes: PackedBytes? { isOneNode ? head.bytes : nil }
     package static func box(in value: Value) -> Boxed<ListValue>? {
         if case .list(let held) = value { held } else { nil }
     }
@@ -67,6 +70,9 @@ package struct ListValue: ContainerValue {
         @inline(__always) _read { if node == 0 { yield head } else { yield others[node - 1] } }
         @inline(__always) _modify { if node == 0 { yield &head } else { yield &others[node - 1] } }
     }
+
+    /// Does not look at `others`, whose memory is often not in a cache.
+    private var isOneNode: Bool { head.count == count }
 
     private func node(at end: End) -> Int { end == .head ? 0 : others.count }
 
@@ -194,6 +200,7 @@ package struct ListValue: ContainerValue {
     mutating func push(_ element: [UInt8], _ end: End) { element.withUnsafeBufferPointer { push($0, end) } }
 
     private mutating func push(_ element: BorrowedBytes, _ end: End) {
+        if end == .head, !isOneNode, head.bytes.size >= ListValue.headBytes, head.bytes.width == 1 { passHeadOn() }
         let last = node(at: end)
         let (length, size) = (self[node: last].count, self[node: last].bytes.size)
         if length >= ListValue.nodeElements || length > 0 && size + element.count >= ListValue.nodeBytes {
@@ -208,6 +215,22 @@ package struct ListValue: ContainerValue {
             }
         }
         change(node(at: end)) { $0.replace(end == .head ? 0..<0 : $0.count..<$0.count, with: element) }
+    }
+
+    /// Moves the elements of the first node into the second, or into a new one. The caller fills the first again.
+    private mutating func passHeadOn() {
+        let fits =
+            others[0].bytes.width == 1 && others[0].bytes.size + head.bytes.size <= ListValue.nodeBytes
+            && others[0].count + head.count <= ListValue.nodeElements
+        if fits {
+            others[0].prepend(head)
+            head.remove(0..<head.count)
+        } else {
+            others[0].trim()
+            head.trim()
+            others.prepend(head)
+            head = Listpack(.list, capacity: ListValue.headBytes * 3 / 2)
+        }
     }
 
     mutating func pop(_ end: End) -> [UInt8]? {

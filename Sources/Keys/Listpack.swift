@@ -190,6 +190,23 @@ struct Listpack: Sendable {
         }
     }
 
+    /// Puts all elements of another listpack before these. Neither may ever have had a long element.
+    mutating func prepend(_ other: Listpack) {
+        precondition(bytes.width == 1 && other.bytes.width == 1)
+        let (lengths, end) = (bytes.size - count, bytes.size)
+        knownCount += other.knownCount
+        let count = count
+        other.read { added in
+            let growth = added.content.count + added.count
+            bytes.change(growth: growth, count: count) { bytes in
+                bytes.move(lengths..<end, by: growth)
+                bytes.move(PackedBytes.header..<lengths, by: added.content.count)
+                bytes.put(added.content, at: PackedBytes.header)
+                bytes.put(added.lengths, at: lengths + added.content.count)
+            }
+        }
+    }
+
     /// See `PackedBytes.trim`.
     mutating func trim() { bytes.trim() }
 }

@@ -254,23 +254,11 @@ extension Keyspace {
     }
 
     /// Writes the string at a place. Returns false if the value has another type.
-    private func writeString(_ database: Int, _ slot: Int32, _ reply: inout RESPWriter) -> Bool {
-        // Without a copy, which would need an array.
-        let isWritten = databases.withUnsafeBufferPointer {
-            Keyspace.writeStoredString(at: slot, in: $0[database].objects, &reply)
-        }
-        if isWritten { return true }
-        guard let bytes = value(database, at: slot).stringBytes else { return false }
+    private mutating func writeString(_ database: Int, _ slot: Int32, _ reply: inout RESPWriter) -> Bool {
+        if databases[database].writeStoredString(at: slot, &reply) { return true }
+        guard let bytes = databases[database].value(at: slot).stringBytes else { return false }
         reply.bulk(bytes)
         return true
-    }
-
-    private static func writeStoredString(
-        at slot: Int32,
-        in objects: borrowing ObjectTable,
-        _ reply: inout RESPWriter
-    ) -> Bool {
-        objects.withString(at: slot) { reply.bulk($0) } != nil
     }
 
     fileprivate mutating func getMany(_ call: Call, _ reply: inout RESPWriter) {
@@ -475,7 +463,8 @@ extension Keyspace {
         _ reply: inout RESPWriter
     ) throws(CommandError) {
         let old: Int64
-        switch peek(call.database, call[1]) {
+        let slot = databases[call.database].liveSlot(call[1], at: now)
+        switch slot.map({ databases[call.database].value(at: $0) }) {
         case nil: old = 0
         case .integer(let value)?: old = value
         case .string(let bytes)?:

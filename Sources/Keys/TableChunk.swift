@@ -12,16 +12,9 @@ package protocol TableChunk: Sendable {
     var count: Int { get }
     subscript(index: Int) -> Content { get set }
     func key(at index: Int) -> [UInt8]
-    /// The lower half of the key's hash.
-    func hash(at index: Int) -> UInt32
+    func hasKey(_ key: [UInt8], at index: Int) -> Bool
 
-    /// Returns the next place in the chain of the entry's bucket, or -1.
-    func next(after index: Int) -> Int32
-    /// The same, or nil if the entry has this key.
-    func next(after index: Int, unless key: [UInt8], _ hash: UInt32) -> Int32?
-    mutating func link(_ index: Int, to next: Int32)
-
-    mutating func append(_ key: [UInt8], _ hash: UInt32, next: Int32, _ content: Content)
+    mutating func append(_ key: [UInt8], _ content: Content)
     mutating func removeLast() -> Entry
     mutating func replace(_ index: Int, with entry: Entry)
     /// Makes the chunk that follows this full one in a large table.
@@ -31,10 +24,7 @@ package protocol TableChunk: Sendable {
 /// Entries with an array for each key.
 package struct EntryChunk<Value: Sendable>: TableChunk {
     package struct Entry: Sendable {
-        // The fields that a lookup reads first are next to each other.
         let key: [UInt8]
-        let hash: UInt32
-        var next: Int32
         var value: Value
     }
 
@@ -50,22 +40,13 @@ package struct EntryChunk<Value: Sendable>: TableChunk {
     }
 
     package func key(at index: Int) -> [UInt8] { entries[index].key }
-    package func hash(at index: Int) -> UInt32 { entries[index].hash }
-    package func next(after index: Int) -> Int32 { entries[index].next }
 
     @inline(__always)
-    package func next(after index: Int, unless key: [UInt8], _ hash: UInt32) -> Int32? {
-        entries.withUnsafeBufferPointer { entries in
-            entries[index].hash == hash && entries[index].key == key ? nil : entries[index].next
-        }
+    package func hasKey(_ key: [UInt8], at index: Int) -> Bool {
+        entries.withUnsafeBufferPointer { $0[index].key == key }
     }
 
-    package mutating func link(_ index: Int, to next: Int32) { entries[index].next = next }
-
-    package mutating func append(_ key: [UInt8], _ hash: UInt32, next: Int32, _ content: Value) {
-        entries.append(Entry(key: key, hash: hash, next: next, value: content))
-    }
-
+    package mutating func append(_ key: [UInt8], _ content: Value) { entries.append(Entry(key: key, value: content)) }
     package mutating func removeLast() -> Entry { entries.removeLast() }
     package mutating func replace(_ index: Int, with entry: Entry) { entries[index] = entry }
     package func successor(capacity: Int) -> EntryChunk { EntryChunk(capacity: capacity) }

@@ -43,8 +43,6 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
     }
 
     fileprivate struct Row {
-        var hash: UInt32
-        var next: Int32
         /// Where the key begins in `bytes`.
         var begin: UInt16
         var keyCount: UInt8
@@ -135,19 +133,9 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
         return bytes.withUnsafeBufferPointer { body($0.part(Int(row.begin)..<row.keyEnd)) }
     }
 
-    package func hash(at index: Int) -> UInt32 { rows[index].hash }
-    package func next(after index: Int) -> Int32 { rows[index].next }
-
-    @inline(__always)
-    package func next(after index: Int, unless key: [UInt8], _ hash: UInt32) -> Int32? {
-        rows[index].hash == hash && isKey(key, index) ? nil : rows[index].next
-    }
-
-    private func isKey(_ key: [UInt8], _ index: Int) -> Bool {
+    package func hasKey(_ key: [UInt8], at index: Int) -> Bool {
         withKey(at: index) { mine in key.withUnsafeBufferPointer { $0.equals(mine) } }
     }
-
-    package mutating func link(_ index: Int, to next: Int32) { rows[index].next = next }
 
     // MARK: Values
 
@@ -300,19 +288,13 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
 
     // MARK: Entries
 
-    package mutating func append(_ key: [UInt8], _ hash: UInt32, next: Int32, _ content: Facts) {
+    package mutating func append(_ key: [UInt8], _ content: Facts) {
         let (index, end) = (rows.count, bytes.count)
         let isLong = key.count > MemoryCosts.shortMax
         // An array that grows by itself would end with room for more entries than a chunk has.
         if index == rows.capacity { rows.reserveCapacity(index < 4 ? 4 : index < 16 ? 16 : index < 32 ? 32 : 64) }
         rows.append(
-            Row(
-                hash: hash,
-                next: next,
-                begin: UInt16(end),
-                keyCount: isLong ? ValueChunk.long : UInt8(key.count),
-                fixed: content.fixed
-            )
+            Row(begin: UInt16(end), keyCount: isLong ? ValueChunk.long : UInt8(key.count), fixed: content.fixed)
         )
         if isLong {
             replace(end..<end, of: index, number: addBox(.string(key)))

@@ -3,24 +3,37 @@ typealias ObjectTable = HashTable<ObjectChunk>
 typealias ObjectChunk = ValueChunk<Keyspace.Object>
 
 extension Keyspace.Object: EntryFacts {
-    /// The version is in halves, because a number of eight bytes would pad each row from 28 to 32 bytes.
+    /// The numbers are in parts of two bytes, so that a row needs no padding.
+    ///
+    /// Of the version, 48 bits are kept, because WATCH only compares it with an earlier one. They last for nine years
+    /// at a million changes a second, or for 65,536 owners that answer early (`skipVersions`), and then begin anew.
+    /// Only from then on would a program of feature level 2, which keeps all bits, see other versions.
     package struct Fixed: BitwiseCopyable, Sendable {
-        fileprivate let version: (low: UInt32, high: UInt32)
-        fileprivate let usedAt: UInt32
-        fileprivate let loggedUse: UInt32
+        fileprivate let version: (low: Halves, high: UInt16)
+        fileprivate let usedAt: Halves
+        fileprivate let loggedUse: Halves
+    }
+
+    fileprivate struct Halves: BitwiseCopyable, Sendable {
+        private let low: UInt16
+        private let high: UInt16
+
+        init(_ value: UInt32) { (low, high) = (UInt16(truncatingIfNeeded: value), UInt16(value >> 16)) }
+
+        var value: UInt32 { UInt32(high) << 16 | UInt32(low) }
     }
 
     package init(_ fixed: Fixed, expiresAt: Int64) {
-        let version = UInt64(fixed.version.high) << 32 | UInt64(fixed.version.low)
-        self.init(expiresAt: expiresAt, version: version, usedAt: fixed.usedAt)
-        loggedUse = fixed.loggedUse
+        let version = UInt64(fixed.version.high) << 32 | UInt64(fixed.version.low.value)
+        self.init(expiresAt: expiresAt, version: version, usedAt: fixed.usedAt.value)
+        loggedUse = fixed.loggedUse.value
     }
 
     package var fixed: Fixed {
         Fixed(
-            version: (UInt32(truncatingIfNeeded: version), UInt32(version >> 32)),
-            usedAt: usedAt,
-            loggedUse: loggedUse
+            version: (Halves(UInt32(truncatingIfNeeded: version)), UInt16(truncatingIfNeeded: version >> 32)),
+            usedAt: Halves(usedAt),
+            loggedUse: Halves(loggedUse)
         )
     }
 }
@@ -46,9 +59,6 @@ extension HashTable where Chunk == ObjectChunk {
     }
 
     func isTaken(at slot: Int32) -> Bool { read(slot) { chunk, index in chunk.isTaken(at: index) } }
-    func valueBytes(at slot: Int32, _ costs: MemoryCosts) -> Int {
-        read(slot) { chunk, index in chunk.valueBytes(at: index, costs) }
-    }
 
     /// The estimated memory of an entry.
     func byteCount(at slot: Int32, _ costs: MemoryCosts) -> Int {

@@ -15,7 +15,7 @@ protocol LogBackend: AnyObject, Sendable {
 
     func hasRoom(bytes: Int, items: Int) -> Bool
     func stage(_ items: [LogItem]) throws(StorageError)
-    func append(_ entry: Entry, of group: GroupID) throws(StorageError)
+    func append(_ entry: Entry, of group: GroupID, hardState: HardState?) throws(StorageError)
     @discardableResult func writeStaged() throws(StorageError) -> UInt64
     @discardableResult func sync() throws(StorageError) -> UInt64
     func beginSync() throws(StorageError) -> LogSync?

@@ -89,7 +89,7 @@ extension LogStore {
     /// Writes the next entry of a group as a record of its own, without the lists that a batch needs. `hasRoom` must be
     /// true for it, and nothing may be staged.
     @_specialize(where D == PosixDisk)
-    package func append(_ entry: Entry, of group: GroupID) throws(StorageError) {
+    package func append(_ entry: Entry, of group: GroupID, hardState: HardState?) throws(StorageError) {
         assert(writer.encoder.isEmpty && hasRoom(bytes: entry.data.count, items: 1))
         let (slot, incarnation) = try locked { (state) throws(StorageError) in
             try state.checkUsable()
@@ -99,7 +99,7 @@ extension LogStore {
             }
             return (slot, state.groups[slot].incarnation)
         }
-        let item = StoredItem(group: group, incarnation: incarnation)
+        let item = StoredItem(group: group, incarnation: incarnation, hardState: hardState)
         let entries = [entry][...]
         writer.encoder.add(item, entries: entries)
         defer { writer.encoder.begin() }

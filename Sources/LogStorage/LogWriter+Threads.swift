@@ -144,7 +144,9 @@ extension LogWriter {
 
     /// Writes the next entry of a group within the call. Returns false if that is impossible: it has to wait for others
     /// or for a sync, or the disk does not take it. The entry then needs `submit`.
-    package func writeAtOnce(_ entry: Entry, of group: GroupID, sync policy: SyncPolicy) -> Bool {
+    package func writeAtOnce(_ entry: Entry, of group: GroupID, hardState: HardState? = nil, sync policy: SyncPolicy)
+        -> Bool
+    {
         let bytes = entry.data.count + 16
         guard policy != .always, bytes <= LogWriter.bytesAtOnce else { return false }
         let now = monotonicNow()
@@ -152,7 +154,7 @@ extension LogWriter {
         var isWritten = false
         if store.hasRoom(bytes: bytes, items: 1), store.sealedFiles <= store.settings.sealedFileLimit {
             do throws(StorageError) {
-                try store.append(entry, of: group)
+                try store.append(entry, of: group, hardState: hardState)
                 isWritten = true
             } catch {
                 fail(error)

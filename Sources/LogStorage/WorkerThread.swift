@@ -8,6 +8,15 @@ package struct WorkerThread: @unchecked Sendable {
     private let thread: pthread_t
 
     init(_ body: @escaping @Sendable () -> Void) {
+        guard let started = WorkerThread.startIfPossible(body) else {
+            preconditionFailure("a thread could not be started")
+        }
+        self = started
+    }
+
+    private init(thread: pthread_t) { self.thread = thread }
+
+    private static func startIfPossible(_ body: @escaping @Sendable () -> Void) -> WorkerThread? {
         final class Body {
             let run: @Sendable () -> Void
             init(_ run: @escaping @Sendable () -> Void) { self.run = run }
@@ -23,21 +32,29 @@ package struct WorkerThread: @unchecked Sendable {
             },
             context
         )
-        precondition(code == 0, "a thread could not be started")
-        self.thread = thread
+        guard code == 0 else {
+            Unmanaged<Body>.fromOpaque(context).release()
+            return nil
+        }
+        return WorkerThread(thread: thread)
     }
 
     func join() { pthread_join(thread, nil) }
 
-    /// Runs `body` on a thread of its own, and does not wait for it.
-    package static func start(_ body: @escaping @Sendable () -> Void) { pthread_detach(WorkerThread(body).thread) }
+    /// Runs `body` on a thread of its own, and does not wait for it. If the system has no thread left, the caller's is
+    /// used.
+    package static func start(_ body: @escaping @Sendable () -> Void) {
+        guard let started = WorkerThread.startIfPossible(body) else { return body() }
+        pthread_detach(started.thread)
+    }
 
     /// Runs `body` on a thread that gives way to all others, and does not wait for it.
     static func startBehindOthers(_ body: @escaping @Sendable () -> Void) {
-        start {
+        let started = WorkerThread {
             vencejo_give_way()
             body()
         }
+        pthread_detach(started.thread)
     }
 
     /// Runs `body` on a thread that gives way to all others, and returns its result, of which there is no copy.

@@ -145,23 +145,16 @@ struct NodeMesh: Sendable {
     func admit(_ members: MemberList) { lobby.admit(members) }
 
     /// Sends the messages of a shard's broker. Called on that shard's loop.
-    func send(_ messages: [(to: NodeID, message: PeerMessage)], from shard: Int) {
+    func send(_ messages: [Envelope], from shard: Int) {
         if shard == 0 {
-            // A loop over the tuples would copy each through the runtime's generic code.
-            for index in messages.indices { links.send(to: messages[index].to, messages[index].message) }
+            for item in messages { links.send(to: item.to, item.message) }
         } else {
-            let batch = messages.map { Addressed(to: $0.to, message: $0.message) }
-            inboxes.post(.call { [links] _ in for item in batch { links.send(to: item.to, item.message) } }, to: 0)
+            inboxes.post(.call { [links] _ in for item in messages { links.send(to: item.to, item.message) } }, to: 0)
         }
     }
 
     /// Sends what `send` has queued, before the turn ends. Only the first shard has the sockets to do so.
     func flush(from shard: Int) { if shard == 0 { links.flush() } }
-
-    private struct Addressed: Sendable {
-        var to: NodeID
-        var message: PeerMessage
-    }
 
     /// Closes all links.
     func stop() async { await links.stop() }

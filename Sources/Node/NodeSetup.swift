@@ -47,7 +47,7 @@ struct NodeSetup: Sendable {
     /// Starts the node's event loops.
     func makeLoops() -> Shards {
         let threads = configuration.threads(for: own, cores: System.coreCount)
-        vencejo_bound_arenas(Int32(threads + 2))
+        vencejo_bound_heap(Int32(threads + 2))
         return Shards(
             count: threads,
             uring: configuration.cluster.ioUring ? .whereFaster : .never,

@@ -7,6 +7,7 @@ import Gateway
 import Glibc
 import Hubs
 import Keys
+import Locks
 import LogFormat
 import LogStorage
 import Logging
@@ -29,7 +30,8 @@ final class ShardRuntime: @unchecked Sendable {
         case shard(ShardMessage)
         case appended(ticket: UInt64, StorageError?)
         case entriesRead(token: UInt64, [Entry]?)
-        case snapshotSaved(GroupID, LogIndex, Bool)
+        /// The size is nil if the snapshot was not saved.
+        case snapshotSaved(GroupID, LogIndex, bytes: Int?)
         case stateEncoded(GroupID, LogIndex, [UInt8])
         case stateDigested(GroupID, LogIndex, UInt64)
         case stateDecoded(GroupID, LogIndex, Result<SnapshotState, DecodeError>)
@@ -48,6 +50,8 @@ final class ShardRuntime: @unchecked Sendable {
     private var nextOwnership = Instant.zero
     private var control = ControlRequests()
     private var forwarders: ShardForwarders?
+    /// Frees large values.
+    private let collector = WorkerQueue()
 
     /// Appends in progress. They are kept so that they can be retried after the disk was full.
     private var appends = AppendQueue<Append>()
@@ -162,9 +166,9 @@ final class ShardRuntime: @unchecked Sendable {
         case .shard(let message): broker.onShardMessage(message)
         case .appended(let ticket, let error): appended(ticket, error)
         case .entriesRead(let token, let entries): broker.onEntriesRead(token: token, entries)
-        case .snapshotSaved(let group, let index, let succeeded):
-            broker.onSnapshotSaved(group: group, index: index, succeeded: succeeded)
-            node.shim.saves.ended(group, isGood: succeeded)
+        case .snapshotSaved(let group, let index, let bytes):
+            broker.onSnapshotSaved(group: group, index: index, bytes: bytes)
+            node.shim.saves.ended(group, isGood: bytes != nil)
         case .stateEncoded(let group, let index, let bytes):
             broker.onStateEncoded(group: group, index: index, bytes)
         case .stateDigested(let group, let index, let digest):
@@ -186,6 +190,7 @@ final class ShardRuntime: @unchecked Sendable {
     /// requests.
     private func step() {
         broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine())
+        broker.resumeApplying()
         var rounds = 0
         var box = Outbox()
         swap(&box, &emptied)
@@ -217,7 +222,7 @@ final class ShardRuntime: @unchecked Sendable {
         swap(&box, &emptied)
         if let work = broker.hub.takeDetourWork() { node.takeover.carry(work) }
         // There may be more work. It waits for the next turn, so that sockets are read in between.
-        if rounds == 16 { shard.setNeeds(.step) }
+        if rounds == 16 || broker.hasPostponed { shard.setNeeds(.step) }
     }
 
     /// Asks the control group's leader, on whichever node it is.
@@ -231,6 +236,7 @@ final class ShardRuntime: @unchecked Sendable {
         let writer = node.writer
         switch request {
         case .append(let ticket, let items, let isKeysOnly):
+            if isKeysOnly, items.count == 1, writeAtOnce(items[0]) { return broker.onDurable(ticket: ticket) }
             let append = Append(
                 sync: isKeysOnly ? keySyncPolicy : syncPolicy,
                 items: items.map { LogItem(group: $0.group, hardState: $0.hardState, entries: $0.entries) }
@@ -240,14 +246,7 @@ final class ShardRuntime: @unchecked Sendable {
             writer.read(group: group, from: from, upTo: upTo, maxBytes: maxBytes) { [self] result in
                 post(.entriesRead(token: token, try? result.get()))
             }
-        case .saveSnapshot(let group, let descriptor, let state):
-            if case .keys(let keys) = state { node.shim.saves.began(group, changes: keys.keyspace.statistics.changes) }
-            writer.saveSnapshot(group: group, descriptor: descriptor, encode: state.encode) { [self] result in
-                if case .failure(let error) = result {
-                    node.logger.error("\(group) was not saved", metadata: ["reason": "\(error)"])
-                }
-                post(.snapshotSaved(group, descriptor.index, (try? result.get()) != nil))
-            }
+        case .saveSnapshot(let group, let descriptor, let state): save(state, of: group, descriptor)
         case .encodeState(let group, let index, let state):
             writer.runBehindOthers({ state.encoded() }) { [self] bytes in post(.stateEncoded(group, index, bytes)) }
         case .digestState(let group, let index, let state):
@@ -259,7 +258,7 @@ final class ShardRuntime: @unchecked Sendable {
                 command.run()
                 post(.slowCommandDone(command))
             }
-        case .free(let garbage): WorkerThread.start { garbage.free() }
+        case .free(let garbage): collector.add { garbage.free() }
         case .installSnapshot(let group, let descriptor, let state, let entries):
             writer.installSnapshot(group: group, descriptor: descriptor, state: state, entries: entries) {
                 [self] result in
@@ -276,6 +275,29 @@ final class ShardRuntime: @unchecked Sendable {
                 }
             }
         }
+    }
+
+    private func save(_ state: SnapshotState, of group: GroupID, _ descriptor: SnapshotDescriptor) {
+        if case .keys(let keys) = state { node.shim.saves.began(group, changes: keys.keyspace.statistics.changes) }
+        let bytes = RankedLock(.registry, 0)
+        node.writer.saveSnapshot(group: group, descriptor: descriptor) { take in
+            state.encode { piece in
+                bytes.withLock { $0 += piece.count }
+                take(piece)
+            }
+        } completion: { [self] result in
+            if case .failure(let error) = result {
+                node.logger.error("\(group) was not saved", metadata: ["reason": "\(error)"])
+            }
+            post(.snapshotSaved(group, descriptor.index, bytes: try? result.map { bytes.withLock { $0 } }.get()))
+        }
+    }
+
+    /// Writes a single entry of keys without the lists and completions of `submit`, which take longer than the write.
+    /// Returns false if it has to take that way.
+    private func writeAtOnce(_ item: StorageRequest.Item) -> Bool {
+        item.entries.count == 1 && appends.count == 0 && !node.disk.isGone
+            && node.writer.writeAtOnce(item.entries[0], of: item.group, hardState: item.hardState, sync: keySyncPolicy)
     }
 
     private func submit(_ ticket: UInt64, _ append: Append) {

@@ -1,3 +1,5 @@
+// The `==` that `RawRepresentable` gives its types is generic, and would look up `rawValue` at run time.
+
 /// The identity of a node: the first eight bytes of the random UUID in its data directory. A node with a wiped disk is
 /// therefore a new member, and no identity is used twice (etcd/raft: "IDs MUST be used only once").
 package struct NodeID: RawRepresentable, Hashable, Comparable, Sendable, CustomStringConvertible {
@@ -7,6 +9,7 @@ package struct NodeID: RawRepresentable, Hashable, Comparable, Sendable, CustomS
     @inlinable package init(_ rawValue: UInt64) { self.rawValue = rawValue }
 
     @inlinable package static func < (a: NodeID, b: NodeID) -> Bool { a.rawValue < b.rawValue }
+    @inlinable package static func == (a: NodeID, b: NodeID) -> Bool { a.rawValue == b.rawValue }
 
     package var description: String {
         rawValue < 10_000 ? String(rawValue) : String(rawValue, radix: 16)
@@ -28,6 +31,7 @@ package struct GroupID: RawRepresentable, Hashable, Comparable, Sendable, Custom
     }
 
     @inlinable package static func < (a: GroupID, b: GroupID) -> Bool { a.rawValue < b.rawValue }
+    @inlinable package static func == (a: GroupID, b: GroupID) -> Bool { a.rawValue == b.rawValue }
 
     package var description: String { rawValue == 0 ? "control" : "p\(rawValue - 1)" }
 }
@@ -40,6 +44,7 @@ package struct PartitionID: RawRepresentable, Hashable, Comparable, Sendable, Cu
     @inlinable package init(_ rawValue: UInt32) { self.rawValue = rawValue }
 
     @inlinable package static func < (a: PartitionID, b: PartitionID) -> Bool { a.rawValue < b.rawValue }
+    @inlinable package static func == (a: PartitionID, b: PartitionID) -> Bool { a.rawValue == b.rawValue }
 
     package var description: String { "p\(rawValue)" }
 }

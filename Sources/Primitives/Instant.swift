@@ -8,7 +8,11 @@ package struct Instant: Hashable, Comparable, Sendable {
     package static let zero = Instant(nanoseconds: 0)
     package static let distantFuture = Instant(nanoseconds: .max)
 
+    // `Comparable` would derive three of these, by a call through its witness table.
     @inlinable package static func < (a: Instant, b: Instant) -> Bool { a.nanoseconds < b.nanoseconds }
+    @inlinable package static func <= (a: Instant, b: Instant) -> Bool { a.nanoseconds <= b.nanoseconds }
+    @inlinable package static func > (a: Instant, b: Instant) -> Bool { a.nanoseconds > b.nanoseconds }
+    @inlinable package static func >= (a: Instant, b: Instant) -> Bool { a.nanoseconds >= b.nanoseconds }
 
     /// The instant `interval` later, at most `distantFuture`.
     @inlinable package static func + (instant: Instant, interval: Interval) -> Instant {
@@ -37,6 +41,9 @@ package struct Interval: Hashable, Comparable, Sendable {
     @inlinable package var seconds: Double { Double(nanoseconds) / 1e9 }
 
     @inlinable package static func < (a: Interval, b: Interval) -> Bool { a.nanoseconds < b.nanoseconds }
+    @inlinable package static func <= (a: Interval, b: Interval) -> Bool { a.nanoseconds <= b.nanoseconds }
+    @inlinable package static func > (a: Interval, b: Interval) -> Bool { a.nanoseconds > b.nanoseconds }
+    @inlinable package static func >= (a: Interval, b: Interval) -> Bool { a.nanoseconds >= b.nanoseconds }
     @inlinable package static func + (a: Interval, b: Interval) -> Interval {
         Interval(nanoseconds: a.nanoseconds &+ b.nanoseconds)
     }

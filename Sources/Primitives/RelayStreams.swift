@@ -8,6 +8,9 @@ public struct RelayID: RawRepresentable, Hashable, Sendable {
 
     /// Creates the id with this number.
     @inlinable public init(rawValue: UInt64) { self.rawValue = rawValue }
+
+    /// Compares the numbers, without the generic code of `RawRepresentable`.
+    @inlinable public static func == (a: RelayID, b: RelayID) -> Bool { a.rawValue == b.rawValue }
 }
 
 /// The result of a relay's command. Replicas keep it until the relay has seen it.

@@ -43,7 +43,10 @@ package struct RESPWriter: Sendable {
         endLine()
     }
 
-    package mutating func integer(_ value: some FixedWidthInteger) { line(UInt8(ascii: ":"), Int64(value)) }
+    package mutating func integer(_ value: some FixedWidthInteger) { integer(Int64(value)) }
+    // The generic conversion is not specialized for other modules.
+    package mutating func integer(_ value: Int) { integer(Int64(value)) }
+    package mutating func integer(_ value: Int64) { line(UInt8(ascii: ":"), value) }
 
     package mutating func bulk(_ content: [UInt8]) {
         line(UInt8(ascii: "$"), Int64(content.count))

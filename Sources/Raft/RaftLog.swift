@@ -170,6 +170,16 @@ package struct RaftLog: Sendable {
     /// ahead of the log.
     package var appliableEnd: LogIndex { min(commit, stable) }
 
+    /// True if the entries that may be applied have so many bytes in memory.
+    func hasBacklog(of bytes: Int) -> Bool {
+        var (left, index) = (bytes, max(applying + 1, memoryFirst))
+        while left > 0, index <= appliableEnd {
+            left -= memory[Int(index - memoryFirst)].footprint
+            index += 1
+        }
+        return left <= 0
+    }
+
     /// Appends the next batch of entries to apply to `ready`, from memory.
     package mutating func takeCommitted(into ready: inout [Entry], maxBytes: Int) {
         let end = appliableEnd

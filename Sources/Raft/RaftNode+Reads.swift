@@ -39,6 +39,12 @@ extension RaftNode {
         if role == .candidate { countVotes() }
     }
 
+    /// True if a vote waits for the end of a promise, so that the replica needs `advance` soon. Mutating for the same
+    /// reason as `leadsAlone`.
+    package var awaitsPromise: Bool {
+        mutating get { promise.holds && (withheldVote != nil || role == .candidate) }
+    }
+
     /// Confirms all reads of this turn, by the lease or by one heartbeat round.
     mutating func beginReadRound() {
         if lease.isHeld(at: now) {

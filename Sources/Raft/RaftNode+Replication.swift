@@ -42,6 +42,9 @@ extension RaftNode {
                 writes.truncate(after: index - 1)
             }
             log.append(request.entries[conflict...])
+            for entry in request.entries[conflict...] where entry.kind != .command || entry.footprint > 512 {
+                urgentThrough = entry.index
+            }
         }
         log.commitTo(min(request.commit, lastNew))
         sendAfterAppend(.appendReply(AppendReply(index: lastNew)), to: sender)
@@ -163,16 +166,16 @@ extension RaftNode {
 
     // MARK: - Leader: sending
 
-    /// Lets the next Ready send what was held back under `RaftSettings.deferral`, or vote if a promise has ended.
-    /// Returns true if there may be such a Ready. Call it every few milliseconds.
+    /// Lets the next Ready send or apply what was held back under `RaftSettings.deferral`. Returns true if there is
+    /// anything. Call it every few milliseconds.
     ///
     /// The next entry goes to all followers, and the first that answer are the prompt ones until the next call. A
     /// follower that stalls therefore delays one entry until then, and sparse entries are not delayed at all.
-    package mutating func sendDeferred() -> Bool {
+    package mutating func releaseDeferred() -> Bool {
         hasPromptQuorum = false
-        guard hasDeferred else { return promise.holds && (withheldVote != nil || role == .candidate) }
-        sendAll()
-        return true
+        urgentThrough = max(urgentThrough, log.commit)
+        if hasDeferred { sendAll() }
+        return hasDeferred || role == .follower && log.applying < log.appliableEnd
     }
 
     mutating func sendAll() {

@@ -29,10 +29,40 @@ extension RaftNode {
     package mutating func uncommittedEntries() -> UInt64 { log.lastIndex - min(log.commit, log.lastIndex) }
 
     private var canApply: Bool {
-        guard log.applied == log.applying, log.applying < log.appliableEnd, restoredSnapshot == nil
+        guard log.applied == log.applying, log.applying < log.appliableEnd, restoredSnapshot == nil, !defersApplying,
+            postponement != .postponed
         else { return false }
         return log.applying + 1 >= log.memoryFirst || !applyBuffer.isEmpty || !isApplyReadPending
     }
+
+    private var defersApplying: Bool {
+        settings.deferral == .entries && role == .follower && log.applying >= urgentThrough
+            && log.appliableEnd - log.applying < RaftNode.appliedTogether
+    }
+
+    /// The acknowledgement of one entry in so many waits until the follower has applied them.
+    private static let appliedTogether: LogIndex = 16
+
+    enum Postponement {
+        case none
+        case postponed
+        /// What was postponed once is not postponed again, however busy the group is.
+        case resumed
+    }
+
+    /// If there are entries to write, and `bytes` or more to apply, hands out nothing to apply until `resumeApplying`,
+    /// and returns true. Disks and followers can then work on the new entries while the shell applies the old ones.
+    package mutating func postponeApplying(ofAtLeast bytes: Int) -> Bool {
+        if postponement == .resumed {
+            postponement = .none
+        } else if hasUnwritten, canApply, log.hasBacklog(of: bytes) {
+            postponement = .postponed
+            return true
+        }
+        return false
+    }
+
+    package mutating func resumeApplying() { postponement = .resumed }
 
     /// Moves all pending work into `ready`, and replaces its previous content. Nothing is handed out twice.
     ///

@@ -40,7 +40,7 @@ package struct RaftAnomalies: Equatable, Sendable {
 ///
 /// Choices and differences from etcd/raft:
 /// - PreVote and CheckQuorum are always on. Read leases do not rest on them, but on promises. See `ReadLease`.
-/// - A leader may hold back what no commit waits for. See `sendDeferred`.
+/// - Replicas may hold back what no commit waits for. See `releaseDeferred`.
 /// - A candidate sends its vote requests only when its log is durable (etcd sends them at once). Otherwise it could
 ///   crash, lose entries, and be elected with votes for its former log. The requests do not wait for the candidate's
 ///   own vote, but it only becomes leader once that is durable, too.
@@ -128,10 +128,13 @@ package struct RaftNode: Sendable {
     var hasDeferred = false
     /// Nothing is held back in the next round of appends.
     var sendsAll = false
-    /// Some followers were the first with an entry since the last `sendDeferred`. See `Progress.isPrompt`.
+    /// Some followers were the first with an entry since the last `releaseDeferred`. See `Progress.isPrompt`.
     var hasPromptQuorum = false
 
     // Snapshots and reads for applying.
+    /// A follower does not defer applying the entries up to here.
+    var urgentThrough: LogIndex
+    var postponement = Postponement.none
     /// The shell is installing this snapshot. Appends are ignored in the meantime.
     var installing: SnapshotDescriptor?
     /// Index of a restored snapshot that the state machine may not contain yet.
@@ -185,6 +188,7 @@ package struct RaftNode: Sendable {
         self.mayLackEnd = mayLackEnd && !restored.isFaulty
         agreesWithAll = mayLackEnd && restored.isFaulty
         log = RaftLog(restored)
+        urgentThrough = log.lastIndex
         random = Xoshiro256(seed: seed)
         emittedSoftState = SoftState(role: .follower, leader: nil, term: restored.hardState.term)
         emittedHardState = HardState(term: restored.hardState.term, vote: restored.hardState.vote, commit: log.commit)

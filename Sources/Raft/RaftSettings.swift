@@ -2,12 +2,13 @@ import Primitives
 
 /// Limits and timers of a Raft group. Time is counted in ticks, and the shell determines their length.
 package struct RaftSettings: Equatable, Sendable {
-    /// What a leader holds back until `RaftNode.sendDeferred`.
+    /// What is held back until `RaftNode.releaseDeferred`.
     package enum Deferral: Sendable {
         case nothing
         /// A new commit index travels with the next entry, instead of in a message of its own that needs a reply.
         case commits
-        /// Moreover, only a quorum gets each entry at once, and the other followers get several together.
+        /// Moreover, only a quorum gets each entry at once, and the other followers get several together. Followers
+        /// apply small entries in batches, so that their acknowledgements do not wait for that.
         case entries
     }
 

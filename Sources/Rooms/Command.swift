@@ -28,8 +28,10 @@ package struct PublishCommand: Equatable, Sendable {
         room: RoomName,
         producer: ProducerStamp? = nil,
         idempotencyKey: ArraySlice<UInt8> = [],
-        body: ArraySlice<UInt8>
+        body: ArraySlice<UInt8>,
+        terms: TableTerms? = nil
     ) {
+        self.terms = terms
         self.room = room
         self.producer = producer
         self.idempotencyKey = idempotencyKey
@@ -83,6 +85,21 @@ package struct PublishCommand: Equatable, Sendable {
         idempotencyKey = flags & 2 != 0 ? try slice(255, "idempotency key") : []
         terms = flags & 4 != 0 ? try TableTerms(from: &reader) : nil
         body = data[(data.startIndex + reader.position)...]
+    }
+
+    /// Returns the key of an encoded command that changes this room's table, where it lies.
+    static func key(in raw: UnsafeRawBufferPointer, for room: RoomName) throws(DecodeError) -> UnsafeRawBufferPointer? {
+        var reader = ByteReader(raw)
+        func part() throws(DecodeError) -> UnsafeRawBufferPointer {
+            try reader.readRaw(count: try reader.readCount(limit: .max, "publish command"))
+        }
+        let flags = try reader.readByte()
+        guard flags & ~3 == 4, room.isEqual(to: try part()) else { return nil }
+        if flags & 1 != 0 { _ = (try part(), try reader.readVarint(), try reader.readVarint()) }
+        if flags & 2 != 0 { _ = try part() }
+        _ = try TableTerms(from: &reader)
+        let body = try reader.readRaw(count: reader.remaining)
+        return MessageBody.keyRange(in: body).map { UnsafeRawBufferPointer(rebasing: body[$0]) }
     }
 
     /// Decodes a length-prefixed command. `reader` reads `data`, of which the command's fields are slices.

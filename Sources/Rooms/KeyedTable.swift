@@ -101,6 +101,8 @@ package struct KeyedTable: Sendable {
     private var cleared: (upTo: UInt64, count: Int) = (0, 0)
     /// The memory in which rows are written.
     private var spare: [UInt8] = []
+    /// The blocks that `prefetch` has found for the next changes, last first. They are only hints.
+    private var foreseen: [Int] = []
 
     package init() {}
 
@@ -166,7 +168,7 @@ package struct KeyedTable: Sendable {
     /// Visits the rows from `key` on, until `visit` returns false.
     private func walk(from key: ArraySlice<UInt8>, _ visit: (_ block: Int, Row) -> Bool) {
         guard !blocks.isEmpty else { return }
-        var (block, start, _) = place(of: key)
+        var (block, start, _) = KeyedTable.place(of: key, in: blocks)
         while block < blocks.count {
             while start < blocks[block].bytes.count {
                 let row = Row(blocks[block].bytes, at: start)
@@ -178,15 +180,25 @@ package struct KeyedTable: Sendable {
     }
 
     private func find(_ key: ArraySlice<UInt8>) -> (block: Int, row: Row)? {
-        guard !blocks.isEmpty, case (let block, _, let row?) = place(of: key) else { return nil }
+        guard !blocks.isEmpty, case (let block, _, let row?) = KeyedTable.place(of: key, in: blocks) else { return nil }
         return (block, row)
     }
 
-    /// Returns where the key's row is, or belongs.
-    private func place(of key: ArraySlice<UInt8>) -> (block: Int, start: Int, row: Row?) {
+    /// Returns where the key's row is, or belongs. `hint` is a block in which it may be.
+    private static func place(of key: ArraySlice<UInt8>, in blocks: [Block], hint: Int? = nil) -> (
+        block: Int, start: Int, row: Row?
+    ) {
         key.withUnsafeBytes { key in
             let fence = Block.fence(of: key)
             var (low, high) = (0, blocks.count)
+            if let hint, hint < high {
+                if blocks[hint].fence < fence {
+                    low = hint
+                } else if hint > 0, blocks[hint - 1].fence < fence {
+                    low = hint - 1
+                }
+                if hint + 1 < high, blocks[hint + 1].fence > fence { high = hint + 1 }
+            }
             while high - low > 1 {
                 let middle = (low + high) / 2
                 let isAfter =
@@ -197,7 +209,7 @@ package struct KeyedTable: Sendable {
             }
             let (start, isThere) = blocks[low].bytes.withUnsafeBytes { bytes in
                 // Where a row ends is only known once it is loaded. This way, all of them load at the same time.
-                UnsafeRawBufferPointer(rebasing: bytes.prefix(KeyedTable.blockBytes)).prefetch()
+                if hint != low { UnsafeRawBufferPointer(rebasing: bytes.prefix(KeyedTable.blockBytes)).prefetch() }
                 var start = 0
                 while start < bytes.count {
                     let (order, end) = Row.compare(at: start, in: bytes, with: key)
@@ -210,23 +222,55 @@ package struct KeyedTable: Sendable {
         }
     }
 
-    // MARK: Changing
+    /// True if the table is so large that a search waits for memory.
+    var isWorthPrefetching: Bool { blocks.count >= 256 }
 
-    /// Sets or removes the row that the publication names. With a `timeToLive` of 0, the row stays until it is removed.
-    package mutating func apply(_ publication: Publication, timeToLive: UInt64 = 0) {
-        guard let key = MessageBody.key(of: publication.body) else { return assertionFailure("a row needs a key") }
-        _ = set(key, to: publication, timeToLive)
+    /// What `prefetch` needs to know of a key.
+    static func fence(of key: UnsafeRawBufferPointer) -> UInt128 { Block.fence(of: key) }
+
+    /// Loads what the next changes, which have these keys, will read. The steps of one search depend on each other, but
+    /// those of several do not, so that their waits for memory overlap when all take each step together.
+    mutating func prefetch(_ fences: [UInt128]) {
+        foreseen.removeAll(keepingCapacity: true)
+        foreseen.append(contentsOf: repeatElement(0, count: fences.count))
+        foreseen.withUnsafeMutableBufferPointer { [blocks] lows in
+            blocks.withUnsafeBufferPointer { KeyedTable.prefetch(fences, in: $0, lows) }
+        }
+        foreseen.reverse()
     }
 
-    /// The same with the publication's key. Returns by how many bytes the table has grown.
-    mutating func set(
-        _ key: ArraySlice<UInt8>,
-        to publication: Publication,
-        _ timeToLive: UInt64
-    ) -> (growth: Int, isEmpty: Bool) {
+    private static func prefetch(
+        _ fences: [UInt128],
+        in blocks: UnsafeBufferPointer<Block>,
+        _ lows: UnsafeMutableBufferPointer<Int>
+    ) {
+        guard let first = blocks.baseAddress else { return }
+        var length = blocks.count
+        while length > 1 {
+            let half = length / 2
+            // Without a branch, which would be guessed wrong every other time.
+            for row in lows.indices { lows[row] &+= half & (blocks[lows[row] &+ half].fence <= fences[row] ? -1 : 0) }
+            length -= half
+        }
+        for low in lows {
+            // A block begins with the address of its array. To ask the array would count a reference to it, and wait
+            // for the very memory that is to be loaded. A wrong address would do no harm.
+            let address = UnsafeRawPointer(first + low).load(as: UnsafeRawPointer?.self)
+            UnsafeRawBufferPointer(start: address, count: KeyedTable.blockBytes).prefetch()
+        }
+    }
+
+    // MARK: Changing
+
+    /// Sets or removes the row that the publication names, and returns by how many bytes the table has grown. With a
+    /// `timeToLive` of 0, the row stays until it is removed.
+    @discardableResult
+    package mutating func apply(_ publication: Publication, timeToLive: UInt64 = 0) -> (growth: Int, isEmpty: Bool) {
+        guard let key = MessageBody.key(of: publication.body) else { return (0, rowCount == 0) }
         let before = byteCount
         if blocks.isEmpty { blocks = [Block(bytes: [], due: .max)] }
-        let (block, start, former) = place(of: key)
+        let hint = foreseen.popLast()
+        let (block, start, former) = KeyedTable.place(of: key, in: blocks, hint: hint)
         var newRow = ByteWriter()
         swap(&newRow.bytes, &spare)
         defer {
@@ -247,12 +291,18 @@ package struct KeyedTable: Sendable {
             byteCount -= former.body.count
             if former.offset <= cleared.upTo { cleared.count -= 1 }
         }
-        blocks[block].bytes.replaceSubrange(former?.whole ?? start..<start, with: newRow.bytes)
-        if former?.whole.count != newRow.count {
+        if let old = former?.whole, old.count == newRow.count {
+            blocks[block].bytes.withUnsafeMutableBytes { bytes in
+                newRow.bytes.withUnsafeBytes {
+                    UnsafeMutableRawBufferPointer(rebasing: bytes[old]).copyMemory(from: $0)
+                }
+            }
+        } else {
+            blocks[block].bytes.replaceSubrange(former?.whole ?? start..<start, with: newRow.bytes)
             if start == 0 { blocks[block].noteFirstKey() }
             reshape(block)
         }
-        return (byteCount - before, isEmpty)
+        return (byteCount - before, rowCount == 0)
     }
 
     /// Splits a block that is full, and frees what one that has shrunk does not need.

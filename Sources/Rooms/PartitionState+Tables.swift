@@ -8,7 +8,9 @@ import Primitives
 extension PartitionState {
     /// Returns why a publish with a key is not appended, or nil if it is.
     func refusal(of body: ArraySlice<UInt8>, _ terms: TableTerms, in slot: Int) -> PublishOutcome? {
-        if terms.conditions.isEmpty, terms.keysMax == 0, tableBytes + body.count <= KeyedTable.bytesMax { return nil }
+        let isCrowded = terms.keysMax > 0 && tables[slot]?.count ?? 0 >= terms.keysMax
+        let isTight = isCrowded || tableBytes + body.count > KeyedTable.bytesMax
+        guard isTight || !terms.conditions.isEmpty else { return nil }
         let table = tables[slot] ?? KeyedTable()
         let unmet = terms.conditions.firstIndex { condition in
             switch condition {
@@ -19,10 +21,7 @@ extension PartitionState {
             }
         }
         if let unmet { return .unmet(condition: UInt64(unmet)) }
-        let isCrowded = terms.keysMax > 0 && table.count >= terms.keysMax
-        guard isCrowded || tableBytes + body.count > KeyedTable.bytesMax, !MessageBody.isRemoval(body),
-            let key = MessageBody.key(of: body)
-        else { return nil }
+        guard isTight, !MessageBody.isRemoval(body), let key = MessageBody.key(of: body) else { return nil }
         let former = table.stored(key)
         let fits = tableBytes - (former?.bytes ?? 0) + body.count <= KeyedTable.bytesMax
         return fits && (!isCrowded || former?.isCounted == true) ? nil : .tableFull
@@ -30,13 +29,36 @@ extension PartitionState {
 
     /// The publication has been appended.
     mutating func enter(_ publication: Publication, _ terms: TableTerms, in slot: Int) {
-        guard let key = MessageBody.key(of: publication.body) else { return }
-        let (growth, isEmpty) = tables[slot, default: KeyedTable()].set(key, to: publication, terms.timeToLive)
+        guard MessageBody.isKeyed(publication.body) else { return }
+        let (growth, isEmpty) = tables[slot, default: KeyedTable()].apply(publication, timeToLive: terms.timeToLive)
         tableBytes += growth
         noteTable(in: slot, isEmpty: isEmpty)
         guard terms.timeToLive > 0, !isEmpty else { return }
         let deadline = now + min(terms.timeToLive, .max - now)
         if deadline < keyExpiries.key(of: slot) ?? .max { keyExpiries.set(slot, to: deadline) }
+    }
+
+    /// Prefetches the rows that the next publishes of an entry change in this room. Returns the position up to which
+    /// another call would be of no use. Whoever applies the publishes handles what cannot be decoded.
+    mutating func prefetchRows(of room: RoomName, from place: ByteReader) -> Int {
+        guard !place.isAtEnd, let slot = roomIndex[room], tables[slot]?.isWorthPrefetching == true else {
+            return place.position + 4096
+        }
+        // More rows would push each other out of the nearest cache.
+        let limit = 32
+        var reader = place
+        var fences: [UInt128] = []
+        fences.reserveCapacity(limit)
+        do throws(DecodeError) {
+            for _ in 0..<limit {
+                guard try reader.readByte() == CommandBatchWriter.Tag.publish.rawValue else { break }
+                _ = (try reader.read(UInt64.self), try reader.readVarint(), try reader.readVarint())
+                let command = try reader.readRaw(count: try reader.readCount(limit: .max, "publish command"))
+                if let key = try PublishCommand.key(in: command, for: room) { fences.append(KeyedTable.fence(of: key)) }
+            }
+        } catch {}
+        tables[slot]?.prefetch(fences)
+        return reader.position
     }
 
     private mutating func noteTable(in slot: Int, isEmpty: Bool) {

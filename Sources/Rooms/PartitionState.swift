@@ -171,6 +171,7 @@ package struct PartitionState: Sendable {
         if format > PartitionState.firstFormat { noteWritten(data.count, index, isMove: false) }
         var ordinal: UInt32 = 0
         var movedRuns: UInt32 = 0
+        var prefetchedTo = 0
         while !reader.isAtEnd {
             let tag = try reader.readByte()
             switch CommandBatchWriter.Tag(rawValue: tag) {
@@ -193,6 +194,9 @@ package struct PartitionState: Sendable {
                 }
                 let command = try PublishCommand(decoding: bytes, of: data[start..<(start + count)])
                 applyPublish(index, ordinal, relay, sequence, seen, command, &effects)
+                if command.terms != nil, reader.position >= prefetchedTo {
+                    prefetchedTo = prefetchRows(of: command.room, from: reader)
+                }
                 ordinal += 1
             case .release:
                 applyRelease(try Release(from: &reader, of: data), index, ordinal, &effects)

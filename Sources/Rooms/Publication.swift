@@ -75,8 +75,10 @@ package struct MessageBody: Equatable, Sendable {
         isJSON: Bool = true,
         timeToLive: UInt64 = 0,
         tags: ArraySlice<UInt8> = [],
-        sender: Sender? = nil
+        sender: Sender? = nil,
+        key: [UInt8]? = nil
     ) {
+        self.key = key
         self.sender = sender
         self.payload = payload
         self.isJSON = isJSON
@@ -85,9 +87,8 @@ package struct MessageBody: Equatable, Sendable {
     }
 
     /// Removes a row of a keyed room.
-    package init(removing key: [UInt8], payload: ArraySlice<UInt8> = Array("null".utf8)[...]) {
-        self.init(payload: payload)
-        self.key = key
+    package init(removing key: [UInt8], payload: ArraySlice<UInt8> = Array("null".utf8)[...], sender: Sender? = nil) {
+        self.init(payload: payload, sender: sender, key: key)
         isRemoval = true
     }
 
@@ -118,7 +119,7 @@ package struct MessageBody: Equatable, Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: payload.count + tags.count + 12)
+        var writer = ByteWriter(capacity: payload.count + tags.count + (key?.count ?? 0) + 12)
         encode(into: &writer)
         return writer.bytes
     }
@@ -185,6 +186,12 @@ package struct MessageBody: Equatable, Sendable {
         body.withUnsafeBytes(keyRange).map { body.dropFirst($0.lowerBound).prefix($0.count) }
     }
 
+    /// The payload of an encoded body that is JSON and has no options, as most have. Nil for all others.
+    package static func plainJSON(in body: ArraySlice<UInt8>) -> ArraySlice<UInt8>? {
+        body.first == json ? body.dropFirst() : nil
+    }
+
+    static func isKeyed(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & keyed != 0 }
     static func isRemoval(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & removal != 0 }
 
     /// The time to live of an encoded body, or 0. Does not decode the rest.

@@ -67,7 +67,6 @@ extension PublishCommand {
     /// Sets or removes the row that the message names.
     package init(_ room: RoomName, _ message: MessageBody, _ terms: TableTerms = TableTerms()) {
         assert(message.key != nil, "a row needs a key")
-        self.init(room: room, body: message.encoded()[...])
-        self.terms = terms
+        self.init(room: room, body: message.encoded()[...], terms: terms)
     }
 }

@@ -60,7 +60,7 @@ extension CentrifugoSession {
     func publishKey(_ token: RequestToken, _ request: PublishRequest, from sender: MessageBody.Sender?) {
         let (id, room) = (UInt32(truncatingIfNeeded: token.command), RoomName(request.channel))
         let rules = edge.namespaces.table(edge.namespaces.row(of: room)) ?? TableRules()
-        var request = request
+        var key = request.key ?? []
         switch rules.clientKey {
         case .any: break
         case .client:
@@ -68,19 +68,20 @@ extension CentrifugoSession {
             guard let row = memberships.firstIndex(where: { $0.name == room && $0.room >= 0 }) else {
                 return reply(id, ClientError(code: 103, message: "subscribe to the room before you set your key"))
             }
-            (request.key, memberships[row].stay) = (clientID, .keyed)
+            (key, memberships[row].stay) = (clientID, .keyed)
         case .user:
             guard identity.isAuthenticated, !identity.user.isEmpty else { return reply(id, .permissionDenied) }
-            request.key = identity.user
+            key = identity.user
         }
-        guard request.key?.isEmpty == false else { return reply(id, ClientError(code: 107, message: "key is missing")) }
+        guard !key.isEmpty else { return reply(id, ClientError(code: 107, message: "key is missing")) }
         // The removal of a key that is not there takes no sequence number, which would leave a hole.
-        guard !request.isRemoval || request.producerStamp == nil else {
+        guard !request.isRemoval || request.producer == nil else {
             return reply(id, ClientError(code: 107, message: "a removal takes an idempotency key, but no producer"))
         }
         // Only backends may keep a key for longer than the namespace says.
-        if rules.timeToLive > 0 { request.timeToLive = min(request.timeToLive, rules.timeToLive) }
-        edge.broker.change(token, request.change(.any, rules, from: sender))
+        var command = request.change(key, .any, rules, from: sender)
+        if rules.timeToLive > 0, request.timeToLive > rules.timeToLive { command.terms?.timeToLive = rules.timeToLive }
+        edge.broker.change(token, command)
         asked()
     }
 
@@ -169,17 +170,27 @@ extension ClientError {
 }
 
 extension PublishRequest {
-    /// Converts a request with a key for the broker.
-    func change(_ mode: TableCall.KeyMode, _ rules: TableRules, from sender: MessageBody.Sender?) -> PublishCommand {
-        let key = key ?? []
-        var message = isRemoval ? MessageBody(removing: key) : MessageBody(payload: data, isJSON: !isBinary, tags: tags)
-        (message.key, message.sender) = (key, sender)
+    /// Converts a request for the broker.
+    func change(
+        _ key: [UInt8],
+        _ mode: TableCall.KeyMode,
+        _ rules: TableRules,
+        from sender: MessageBody.Sender?
+    ) -> PublishCommand {
+        let body =
+            isRemoval
+            ? MessageBody(removing: key, sender: sender).encoded()
+            : MessageBody(payload: data, isJSON: !isBinary, tags: tags, sender: sender, key: key).encoded()
         var terms = TableTerms(timeToLive: timeToLive > 0 ? timeToLive : rules.timeToLive, keysMax: rules.keysMax)
         if isRemoval || mode == .ifExists { terms.conditions = [.present(key)] }
         if mode == .ifNew { terms.conditions = [.absent(key)] }
-        var command = PublishCommand(RoomName(channel), message, terms)
-        (command.idempotencyKey, command.producer) = (idempotencyKey, producerStamp)
-        return command
+        return PublishCommand(
+            room: RoomName(channel),
+            producer: producerStamp,
+            idempotencyKey: idempotencyKey,
+            body: body[...],
+            terms: terms
+        )
     }
 }
 

@@ -93,20 +93,24 @@ struct EncodedPublication {
 
     /// Converts a publication to the form in pushes and replies of the Centrifugo protocol.
     static func outgoing(_ publication: Publication, isStored: Bool, id: [UInt8]) -> OutgoingPublication {
+        let offset = isStored ? publication.offset : 0
+        if let data = MessageBody.plainJSON(in: publication.body) {
+            return OutgoingPublication(data: data, offset: offset, time: publication.timestamp, id: id[...])
+        }
         let body = EncodedPublication.decode(publication)
-        var outgoing = OutgoingPublication(
+        return OutgoingPublication(
             data: body.payload,
             form: body.isJSON ? .json : PayloadForm.classifyOpaque(body.payload),
-            offset: isStored ? publication.offset : 0,
+            offset: offset,
             time: publication.timestamp,
             id: id[...],
             tags: body.tags,
             info: body.sender.map {
                 ClientInfo(user: $0.user, client: $0.client, connectionInfo: $0.info, channelInfo: $0.roomInfo)
-            }
+            },
+            key: body.key,
+            isRemoval: body.isRemoval
         )
-        (outgoing.key, outgoing.isRemoval) = (body.key, body.isRemoval)
-        return outgoing
     }
 
     /// The same for a row of a table, which needs no id.

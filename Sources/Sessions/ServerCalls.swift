@@ -269,7 +269,7 @@ struct ServerCalls {
         {
             return Failure(status: refusal.status, error: refusal.error)
         }
-        edge.broker.change(token, request.change(mode, rules, from: nil))
+        edge.broker.change(token, request.change(request.key ?? [], mode, rules, from: nil))
         return nil
     }
 

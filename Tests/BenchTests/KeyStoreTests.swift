@@ -58,6 +58,14 @@ struct KeyStoreTests {
         }
     }
 
+    @Test("processor time is divided by the commands of all rounds, and by the time that they took")
+    func processorUse() {
+        var use = ProcessorUse()
+        use.add(1000, rate: 1000, times: [500_000, 600_000, 400_000])
+        use.add(3000, rate: 3000, times: [300_000, 1_000_000, 800_000])
+        #expect(use.cells == [200, 400, 300, 1.8].map(format))
+    }
+
     @Test("the rate of redis-benchmark is found behind its warnings, unless the run was too short to have one")
     func rate() {
         let head = "WARNING: Could not fetch server CONFIG\n\"test\",\"rps\",\"avg_latency_ms\"\n"

@@ -6,7 +6,7 @@ import Testing
 
 @Suite(.ownThread(nice: 5))
 struct DeferralTests {
-    @Test("a write of keys takes one append and one reply, and all replicas have it after the next tick")
+    @Test("a write of keys takes one append and one reply, and all replicas have applied it two ticks later")
     func messages() throws {
         let scene = try KeyScene()
         // The first entry goes to both followers, which would answer in the same turn here.
@@ -16,8 +16,43 @@ struct DeferralTests {
         _ = scene.takeMessages()
         for number in 2...10 { #expect(scene.ask("INCR key") == ":\(number)\r\n") }
         #expect(scene.takeMessages().count == 2 * 9)
-        scene.cluster.run(milliseconds: 10)
+        scene.cluster.run(milliseconds: 20)
         #expect(Set((1...3).map { scene.cluster.broker($0).raftNode(scene.group)?.appliedIndex }).count == 1)
+    }
+
+    @Test("a follower applies small entries sixteen at a time, and a large one as soon as it is committed")
+    func applying() throws {
+        let scene = try KeyScene()
+        func backlogs() -> [LogIndex] {
+            scene.followers.compactMap { scene.cluster.broker($0).raftNode(scene.group) }
+                .map { $0.commitIndex - $0.appliedIndex }
+        }
+        var longest: LogIndex = 0
+        for _ in 0..<40 {
+            _ = scene.ask("INCR key")
+            longest = max(longest, backlogs().max() ?? 0)
+        }
+        #expect(longest == 15)
+        _ = (scene.ask("SET large " + String(repeating: "x", count: 600)), scene.ask("INCR key"))
+        #expect(backlogs() == [0, 0])
+    }
+
+    @Test("a new entry is sent and written before a long one is applied, but no entry gives way twice")
+    func writesFirst() throws {
+        let scene = try KeyScene()
+        let (owner, client) = (scene.cluster.broker(scene.owner), scene.clients[scene.owner - 1])
+        func backlog() -> LogIndex? { owner.raftNode(scene.group).map { $0.commitIndex - $0.appliedIndex } }
+        let long = client.execute("SET key " + String(repeating: "x", count: 3000), isReadOnly: false)
+        scene.cluster.settle(times: 1)
+        let next = client.execute("STRLEN key", isReadOnly: false)
+        for _ in 0..<10 where !owner.hasPostponed { scene.cluster.settle(times: 1) }
+        #expect(owner.hasPostponed && backlog() == 1)
+        #expect(owner.raftNode(scene.group).map { $0.stableIndex - $0.commitIndex } == 1)
+        scene.cluster.settle(times: 1)
+        #expect(!owner.hasPostponed && backlog() == 0)
+        scene.cluster.settle()
+        MiniClient.deliver(scene.cluster, scene.clients)
+        #expect([client.reply(long), client.reply(next)] == ["+OK\r\n", ":3000\r\n"])
     }
 
     @Test("the follower that gets entries at once may fall silent, which delays a write until the next tick")

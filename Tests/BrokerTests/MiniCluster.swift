@@ -144,6 +144,7 @@ final class MiniCluster {
             left -= 1
             for id in ids {
                 guard let broker = brokers[id] else { continue }
+                broker.resumeApplying()
                 broker.settle()
                 if drain(id, broker) { isBusy = true }
             }
@@ -164,7 +165,7 @@ final class MiniCluster {
     private func drain(_ id: NodeID, _ broker: Broker) -> Bool {
         let box = broker.outbox
         broker.outbox = Outbox()
-        for (to, message) in box.peers
+        for (to, message) in box.peers.map({ ($0.to, $0.message) })
         where !cut.contains([id, to]) && brokers[to] != nil && !isLost(id, to, message) {
             var frame = ByteWriter(capacity: 256)
             message.encode(into: &frame)
@@ -206,9 +207,9 @@ final class MiniCluster {
             reads += 1
             let answer = { broker.onEntriesRead(token: token, found) }
             if holdsReads { readsHeld.append(answer) } else { answer() }
-        case .saveSnapshot(let group, let descriptor, _):
+        case .saveSnapshot(let group, let descriptor, let state):
             saves.append((id, group))
-            broker.onSnapshotSaved(group: group, index: descriptor.index, succeeded: true)
+            broker.onSnapshotSaved(group: group, index: descriptor.index, bytes: state.encoded().count)
         case .encodeState(let group, let index, let state):
             let answer = { broker.onStateEncoded(group: group, index: index, state.encoded()) }
             if holdsEncodings { encodings.append(answer) } else { answer() }

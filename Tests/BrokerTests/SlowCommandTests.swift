@@ -74,6 +74,29 @@ struct SlowCommandTests {
         #expect(scene.cluster.endSlowCommands() == 1 && scene.cluster.endSlowCommands() == 0 && read() == "*0\r\n")
     }
 
+    @Test("slow reads that their clients have given up do not run any more", arguments: [true, false])
+    func overdueReads(isAtOwner: Bool) throws {
+        let scene = try SlowCommandTests.start()
+        let node = isAtOwner ? scene.owner : scene.followers[0]
+        // They arrive together, and so are all confirmed before the first begins.
+        for _ in 0..<3 { _ = scene.clients[node - 1].execute("SDIFF large large", isReadOnly: true) }
+        scene.cluster.run(milliseconds: 3 * Int(scene.cluster.broker(1).settings.requestTimeout.milliseconds))
+        #expect(scene.cluster.endSlowCommands() == 1 && scene.cluster.endSlowCommands() == 0)
+    }
+
+    @Test("a node leaves room for the snapshot of keys that take much less in memory")
+    func roomForSnapshot() throws {
+        let scene = try KeyScene()
+        let members = (0..<500).map(String.init).joined(separator: " ")
+        for set in 0..<300 { _ = scene.ask("SADD s\(set) \(members)") }
+        let broker = scene.cluster.broker(scene.owner)
+        let inMemory = broker.largestKeyspace
+        _ = broker.saveKeys()
+        scene.cluster.settle()
+        // Each member takes two bytes in memory, and eight in a snapshot.
+        #expect(inMemory < 300 * 500 * 3 && broker.largestKeyspace > 300 * 500 * 8)
+    }
+
     @Test("slow commands are answered, and take effect once, if the owner changes meanwhile", arguments: [true, false])
     func failover(isReadOnly: Bool) throws {
         let scene = try SlowCommandTests.start()

@@ -19,8 +19,9 @@ extension RealProcesses {
         )
         func replicated() async throws {
             let report = try await run("redis replicated --commands ZADD --rounds 1 --seconds 0.05 --no-valkey")
-            #expect(report.details.count == 3)
-            for table in report.details {
+            try #require(report.details.count == 4)
+            for row in 0..<6 { #expect(report.number(report.details[3].title, "load generator", row: row) ?? 0 > 0) }
+            for table in report.details.prefix(3) {
                 #expect(table.rows.map { $0[1] } == ["owner", "other"])
                 for row in 0..<2 { #expect(report.number(table.title, "/ redis", row: row) ?? 0 > 0) }
             }

@@ -302,7 +302,17 @@ final class ProcessCluster: Sendable {
         return exit
     }
 
-    func pause(_ index: Int) { child(index)?.signal(SIGSTOP) }
+    /// On a busy machine, a process may answer some more requests before the thread that has got the signal runs.
+    func pause(_ index: Int) {
+        guard let child = child(index) else { return }
+        child.signal(SIGSTOP)
+        for _ in 0..<2000 {
+            let state = try? String(contentsOfFile: "/proc/\(child.pid)/stat", encoding: .utf8)
+            guard state?.contains(") T ") == false else { return }
+            usleep(1000)
+        }
+    }
+
     func resume(_ index: Int) { child(index)?.signal(SIGCONT) }
 
     /// All that the node has printed, over its restarts.

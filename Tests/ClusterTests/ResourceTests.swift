@@ -143,6 +143,16 @@ extension RealProcesses {
                 let worst = try #require(line.split(separator: " ").last.flatMap { Double($0) })
                 print("4000 publishes from 20 connections, 20 subscribers: worst loop lag \(worst) s")
                 #expect(worst < 2)
+                // The buckets count the ticks up to their bounds, so all ticks are in those above the worst one.
+                let buckets = metrics.split(separator: "\n").filter { $0.contains("_lag_seconds_bucket{") }.map {
+                    line in
+                    (
+                        bound: Double(line.split(separator: "\"").dropLast().last ?? "") ?? .infinity,
+                        ticks: Double(line.split(separator: " ").last ?? "") ?? 0
+                    )
+                }
+                let ticks = try #require(buckets.last?.ticks)
+                #expect(ticks > 0 && buckets.allSatisfy { ($0.ticks == ticks) == ($0.bound >= worst) }, "\(buckets)")
                 for client in clients { await client.close() }
             }
         }

@@ -42,6 +42,23 @@ extension RealProcesses {
             }
         }
 
+        @Test("the imbalance says how far the fullest node is above the mean", .timeLimit(.minutes(3)))
+        func imbalance() async throws {
+            try await ProcessCluster.run(ProcessCluster.Options()) { cluster in
+                try await cluster.startAndAwaitReady()
+                let sockets = try [0, 0, 0, 1, 1, 2].map {
+                    try PlainSocket.connect(cluster.nodes[$0].gateway, "/ws?room=a")
+                }
+                let isSeen = try await eventually(within: 20) {
+                    try await cluster.admin(2).get("/metrics").text.split(separator: "\n").contains {
+                        $0.contains("connection_imbalance_ratio") && $0.hasSuffix(" 0.5")
+                    }
+                }
+                #expect(isSeen)
+                withExtendedLifetime(sockets) {}
+            }
+        }
+
         @Test("metrics show where clients crowd, and the audit log who has looked at them", .timeLimit(.minutes(3)))
         func crowds() async throws {
             let audit = FileManager.default.temporaryDirectory.appending(path: "audit-\(UUID())").path

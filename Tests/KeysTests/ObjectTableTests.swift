@@ -39,7 +39,7 @@ import Testing
             }
             let value = table.value(at: slot)
             #expect(Model(value: text(value), version: table[slot].version, expiresAt: table[slot].expiresAt) == row)
-            #expect(table.valueBytes(at: slot, .current) == MemoryCosts.current.value(value))
+            #expect(table.read(slot) { $0.valueBytes(at: $1, .current) } == MemoryCosts.current.value(value))
             #expect(table.withString(at: slot) { Array($0) } ?? value.stringBytes == value.stringBytes)
         }
     }
@@ -84,6 +84,6 @@ import Testing
         for (table, model) in copies { check(table, model) }
     }
 
-    @Test("a key with a short value takes 28 bytes and its own")
-    func rowSize() { #expect(ObjectChunk.rowBytes == 28) }
+    @Test("a key with a short value takes 18 bytes of its chunk besides its own")
+    func rowSize() { #expect(ObjectChunk.rowBytes == 18) }
 }

@@ -205,6 +205,47 @@ import Testing
         }
     }
 
+    @Test("a queue that is filled at its head keeps its order, and so do copies of it", arguments: [0, 3, 40, 200])
+    func queue(length: Int) {
+        var list = ListValue(seed: 0)
+        var model: [[UInt8]] = []
+        var copies: [(ListValue, [[UInt8]])] = []
+        for number in 0..<3000 {
+            // A long element now and then gives its node lengths of eight bytes.
+            let count = number % 701 == 700 ? 300 : length + number % 3
+            model.append([UInt8](repeating: UInt8(number % 251), count: count))
+            list.push(model[model.count - 1], .head)
+            if number % 5 == 0 { #expect(list.pop(.tail) == model.removeFirst()) }
+            if number % 333 == 0 { copies.append((list, model)) }
+        }
+        for (list, model) in copies + [(list, model)] {
+            let isEqual = list.elements == model.reversed() && list.payload == model.reduce(0) { $0 + $1.count }
+            #expect(isEqual && model.indices.allSatisfy { list[model.count - 1 - $0] == model[$0] })
+        }
+    }
+
+    @Test("a range by name in a sorted set with different scores is the same after a snapshot")
+    func namesWithMixedScores() throws {
+        var applied = KeyspaceSession(level: 3)
+        for number in 0..<2000 { _ = applied("ZADD z \(number * 31 % 97) m\(number * 7919 % 2000)") }
+        var loaded = applied
+        loaded.keys = try Keyspace(snapshot: snapshot(applied.keys))
+        for bound in stride(from: 0, to: 2000, by: 37) {
+            #expect(applied("ZLEXCOUNT z [m\(bound) +") == loaded("ZLEXCOUNT z [m\(bound) +"))
+        }
+    }
+
+    @Test("a sorted set leaves its listpack at the 1,025th member, whatever the setting says")
+    func packedAtMost() throws {
+        var redis = KeyspaceSession(level: 3)
+        try redis.keys.configurationSet("zset-max-listpack-entries", "100000")
+        for number in 1...1024 { _ = redis("ZADD z \(number) m\(number)") }
+        let isPacked = { (keys: Keyspace) in if case .packed? = keys.peek(0, [122]) { true } else { false } }
+        #expect(isPacked(redis.keys))
+        _ = redis("ZADD z 0 one-more")
+        #expect(!isPacked(redis.keys))
+    }
+
     @Test("integers stay in order while their width grows")
     func integers() {
         var set = IntegerSet(seed: 1)

@@ -88,8 +88,13 @@ struct WriterTests {
         // More than one file has room for, so that some of them need the other way.
         let last: LogIndex = 2000
         let submitted = Shared(Lock(0))
+        var commit: LogIndex = 0
         for index in 1...last {
-            if index % 10 != 0, writer.writeAtOnce(entry(index), of: group(1), sync: .everysecond) { continue }
+            let state = HardState(term: 1, commit: index - 1)
+            if index % 10 != 0, writer.writeAtOnce(entry(index), of: group(1), hardState: state, sync: .everysecond) {
+                commit = state.commit
+                continue
+            }
             submitted.value.withLock { $0 += 1 }
             try await WriterTests.answer { done in
                 writer.submit([LogItem(group: group(1), entries: [entry(index)])], sync: .never, completion: done)
@@ -104,6 +109,7 @@ struct WriterTests {
         #expect(!writer.writeAtOnce(entry(last + 1), of: group(1), sync: .never))
         let (again, recovery) = try LogStore.open(disk: PosixDisk(), directory: directory.path, seed: 2)
         #expect(recovery.report.damages.isEmpty && recovery.replica(1)?.lastIndex == last)
+        #expect(commit > 0 && recovery.replica(1)?.hardState.commit == commit)
         try again.close()
     }
 

@@ -68,6 +68,37 @@ extension Partition {
         }
     }
 
+    @Test("long entries with changes of a large table, and other publishes between them, are applied in order")
+    func largeTable() throws {
+        var (partition, chance) = (try Partition(), Xoshiro256(seed: 1))
+        var model: [String: String] = [:]
+        var sequence: UInt64 = 0
+        for _ in 0..<120 {
+            try partition.entry { batch in
+                for _ in 0..<100 {
+                    sequence += 1
+                    let (key, value) = ("device:\(chance.below(5000))", String(repeating: "\(sequence) ", count: 16))
+                    var message = MessageBody(payload: Array(value.utf8)[...])
+                    message.key = Array(key.utf8)
+                    var command = PublishCommand(RoomName(chance.below(10) == 0 ? "other" : "t"), message)
+                    if chance.below(5) == 0 { command.idempotencyKey = Array("\(sequence)".utf8)[...] }
+                    if chance.below(5) == 0 { command.terms?.conditions = [.absent(Array("nobody".utf8))] }
+                    if command.room == RoomName("t") { model[key] = value }
+                    if chance.below(50) == 0 { batch.housekeeping() }
+                    let relay = RelayID(rawValue: 2)
+                    batch.publish(
+                        relay: relay,
+                        sequence: sequence,
+                        acknowledgedBelow: 1,
+                        command: command.encoded()[...]
+                    )
+                }
+            }
+        }
+        let isEqual = try partition.rows(limit: 100) == model.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
+        #expect(isEqual && model.count > 4000)
+    }
+
     @Test("a change whose condition does not hold takes no offset, also when the history is read from the log")
     func conditions() throws {
         var partition = try Partition(tail: 0)

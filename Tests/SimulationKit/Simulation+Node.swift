@@ -297,6 +297,7 @@ extension Simulation {
 
     /// Lets the node's brokers settle and carries out everything that they ask for.
     func drain(_ node: SimulatedNode) {
+        for broker in node.brokers { broker.resumeApplying() }
         var isBusy = true
         while isBusy, node.isRunning, failures.isEmpty {
             isBusy = false
@@ -310,7 +311,7 @@ extension Simulation {
                 for event in box.events { note(event, at: node) }
                 for decision in box.decisions { carryOut(decision, at: node) }
                 for request in box.storage { store(request, shard: shard, at: node) }
-                for (to, message) in box.peers { send(message, from: node, to: to) }
+                for item in box.peers { send(item.message, from: node, to: item.to) }
                 for (to, message) in box.shards {
                     if case .request(.publish) = message { sometimes.note(.shardCrossed) }
                     node.shardMail.append((to, message))

@@ -185,14 +185,20 @@ extension Simulation {
             }
         case .saveSnapshot(let group, let descriptor, let state):
             do throws(StorageError) {
-                try store.saveSnapshot(group: group, descriptor: descriptor, encode: state.encode)
+                var bytes = 0
+                try store.saveSnapshot(group: group, descriptor: descriptor) { take in
+                    state.encode { piece in
+                        bytes += piece.count
+                        take(piece)
+                    }
+                }
                 sometimes.note(.snapshotSaved)
                 // Its entries may be dropped now: the last chance to see them.
                 oracle.examine(node, simulation: self)
-                broker.onSnapshotSaved(group: group, index: descriptor.index, succeeded: true)
+                broker.onSnapshotSaved(group: group, index: descriptor.index, bytes: bytes)
             } catch {
                 guard case .full = error else { return storageFailed(error, node, "snapshot") }
-                broker.onSnapshotSaved(group: group, index: descriptor.index, succeeded: false)
+                broker.onSnapshotSaved(group: group, index: descriptor.index, bytes: nil)
             }
         case .encodeState(let group, let index, let state):
             broker.onStateEncoded(group: group, index: index, state.encoded())

@@ -118,6 +118,7 @@ struct Swarm {
         broker.leasePromise = .milliseconds(chance.pick([20, 20, 100, 250]))
         // By their numbers of arguments, all commands are slow, or most writes, or none.
         broker.slowElements = chance.pick([2, 3, 20_000, 20_000])
+        broker.longApplyBytes = chance.pick([1, 200, 2048])
     }
 
     /// Nothing holds the room but its messages, and time takes them: it can end, and begin again in another epoch.

@@ -8,11 +8,11 @@ struct Table: ParsableCommand {
     @Option(help: "Keys of the room.")
     var keys = 100_000
     @Option(help: "Rounds of changes, each in the keyed room and in an ordinary one.")
-    var rounds = 9
+    var rounds = 61
     @OptionGroup var servers: ServerOptions
     @OptionGroup var output: OutputOptions
 
-    private static let special = [("keyed", "keyed = true")]
+    private static let special = [("keyed", "keyed = true"), ("plain", "")]
     private static let keyed = "keyed{t}"
     private static let plain = "plain{t}"
 
@@ -101,7 +101,7 @@ struct Table: ParsableCommand {
         let times = try (0..<5).map { _ in try Clock.milliseconds { try subscribe(try BlockingClient(node)) } }
         figures.add("a subscriber at another node has the table after", median(times) ?? 0, "ms")
         let rooms = [Table.keyed, Table.plain]
-        for (window, count) in [(1, 2000), (64, 30_000)] {
+        for (window, count) in [(1, 400), (64, 5120)] {
             var rates: [[Double]] = [[], []]
             for round in 0..<rounds {
                 for turn in rooms.turns(in: round) {

@@ -50,19 +50,26 @@ struct Replicated: ParsableCommand {
         for store in stores { try RedisPipe(port: store.locate().port).exchange(BenchmarkCommand.preparation) }
 
         var table = ReplicatedTable(others: peers.map(\.name) + programs.dropFirst().map { $0.label("vencejo") })
+        var useRows: [[String]] = []
         var progress = Progress()
         let cases = loads.cases.flatMap { load in commands.cases.map { (load, $0) } }
         for (number, (load, command)) in cases.enumerated() {
             var figures = [[Double]](repeating: [], count: stores.count)
+            var uses = [ProcessorUse](repeating: ProcessorUse(), count: stores.count)
             for round in 0..<rounds {
                 for index in stores.turns(in: round) {
                     let done = Double(number * rounds + round) / Double(cases.count * rounds)
                     progress.show("\(command.rawValue), \(load.rawValue): \(stores[index].label)", done)
-                    let (port, earlier) = (try stores[index].locate().port, figures[index].last)
+                    let (store, earlier) = (stores[index], figures[index].last)
                     // Replicas may still be at work on the last turn's commands.
                     Processors.awaitRest(seconds: load == .single ? 0.1 : 0.5)
-                    figures[index].append(try load.measure(command, port: port, seconds: seconds, earlier: earlier))
+                    figures[index].append(
+                        try load.measure(command, at: store, seconds: seconds, earlier: earlier, &uses[index])
+                    )
                 }
+            }
+            if load != .single {
+                useRows += zip(stores, uses).map { [command.rawValue, load.rawValue, $0.label] + $1.cells }
             }
             for place in places.cases {
                 let here = zip(stores, figures).filter { store, _ in store.isPeer || store.place == place }
@@ -75,12 +82,17 @@ struct Replicated: ParsableCommand {
             .init(name: "threads", value: threads.map(String.init) ?? "default"),
             .init(name: "rounds", value: "\(rounds)"), .init(name: "seconds", value: "\(seconds)"),
         ]
+        let uses = BenchmarkReport.Detail(
+            title: "Processor time per command in microseconds",
+            columns: ["command", "load", "store"] + ProcessorUse.columns,
+            rows: useRows
+        )
         let report = BenchmarkReport(
             benchmark: "redis replicated",
             machine: describeMachine(),
             parameters: peers.map(\.version) + parameters,
             measurements: [],
-            details: table.details,
+            details: table.details + (useRows.isEmpty ? [] : [uses]),
             breaches: table.breaches
         )
         try output.finish(report, Thresholds())

@@ -78,14 +78,22 @@ enum ReplicatedLoad: String, CaseIterable {
 
     /// Puts the load on a server for about `seconds`, and returns the figure of the title. `earlier` is the figure of
     /// the last round, which tells how many commands redis-benchmark has to send to take that long.
-    func measure(_ command: BenchmarkCommand, port: UInt16, seconds: Double, earlier: Double?) throws -> Double {
+    func measure(
+        _ command: BenchmarkCommand,
+        at store: ReplicatedStore,
+        seconds: Double,
+        earlier: Double?,
+        _ use: inout ProcessorUse
+    ) throws -> Double {
+        let (port, servers) = try store.locate()
         let pipe = try RedisPipe(port: port)
         let figure: Double
         if self == .single {
             figure = try command.timings(seconds: seconds, on: pipe).microseconds(0.5)
         } else {
             let expected = try earlier ?? rate(command, port: port, count: 2000 * depth)
-            figure = try rate(command, port: port, count: max(50 * depth, Int(expected * seconds)))
+            let count = max(50 * depth, Int(expected * seconds))
+            figure = try use.add(count, at: servers) { try rate(command, port: port, count: count) }
         }
         try pipe.exchange(BenchmarkCommand.cleanUp)
         return figure

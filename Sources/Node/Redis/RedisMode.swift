@@ -65,7 +65,7 @@ extension NodeService {
         let sessions = ClusterSessions(setup, identity: "\(identity)", runtimes.map(\.gateway), peers)
         try await sessions.open()
         try await loops[0].loop.submit {
-            adapter.onCall = { question in Task { await peers.answer(question, from: sessions) } }
+            adapter.onCall = { peers.receive($0, for: sessions) }
         }.get()
         return NodeBackplane(
             edges: runtimes.map { NodeDrain.Edge(shard: $0.shard, gateway: $0.gateway) },

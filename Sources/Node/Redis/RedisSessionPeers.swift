@@ -1,6 +1,7 @@
 import ClientProtocol
 import ClusterConfiguration
 import EventLoops
+import Locks
 import Primitives
 import RESP
 import RedisBackplane
@@ -10,15 +11,21 @@ import RedisBackplane
 /// Every node listens to a channel of its own, so the channels say which nodes there are. A call goes to each of these
 /// channels. The answers come back in a stream, because Redis closes a subscriber's connection if megabytes arrive at
 /// once, and rooms would then stand still.
-struct RedisSessionPeers: SessionPeers {
+final class RedisSessionPeers: SessionPeers {
     /// A stream of answers that nobody has waited for is removed after so many milliseconds.
     private static let answerLife: UInt64 = 5000
+    private static let answersAtOnce = 1024
 
-    let bridge: RedisBridge
-    let names: RedisNames
-    let node: String
+    private let bridge: RedisBridge
+    private let names: RedisNames
+    private let node: String
     /// Tells this process from others. Nodes that are configured by variables may all have the same name.
-    let identity: UInt64
+    private let identity: UInt64
+    private let answering = RankedLock(.registry, 0)
+
+    init(bridge: RedisBridge, names: RedisNames, node: String, identity: UInt64) {
+        (self.bridge, self.names, self.node, self.identity) = (bridge, names, node, identity)
+    }
 
     var count: Int { 0 }
 
@@ -73,8 +80,22 @@ struct RedisSessionPeers: SessionPeers {
         return listeners
     }
 
-    /// Answers a call that has arrived on this node's channel.
-    func answer(_ question: [UInt8], from sessions: ClusterSessions) async {
+    /// Answers a call that has arrived on this node's channel. If too many are open, it gets no answer, and its sender
+    /// names this node as unreached.
+    func receive(_ question: [UInt8], for sessions: ClusterSessions) {
+        let isTaken = answering.withLock { count in
+            guard count < RedisSessionPeers.answersAtOnce else { return false }
+            count += 1
+            return true
+        }
+        guard isTaken else { return }
+        Task {
+            await answer(question, from: sessions)
+            answering.withLock { $0 -= 1 }
+        }
+    }
+
+    private func answer(_ question: [UInt8], from sessions: ClusterSessions) async {
         let call = try? question.decoded { (reader) throws(DecodeError) in
             _ = try reader.readByte()
             return (

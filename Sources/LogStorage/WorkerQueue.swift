@@ -1,0 +1,30 @@
+/// Runs jobs one after the other on another thread, which only exists while there are any.
+package final class WorkerQueue: Sendable {
+    package typealias Job = @Sendable () -> Void
+
+    /// Nil while there is no thread.
+    private let waiting = Monitor<[Job]?>(nil)
+
+    package init() {}
+
+    package func add(_ job: @escaping Job) {
+        let needsThread = waiting.with { jobs in
+            let isIdle = jobs == nil
+            if isIdle { jobs = [job] } else { jobs?.append(job) }
+            return (isIdle, false)
+        }
+        guard needsThread else { return }
+        WorkerThread.start { [self] in
+            while let jobs = takeAll() { for job in jobs { job() } }
+        }
+    }
+
+    /// After nil, the next job starts another thread.
+    private func takeAll() -> [Job]? {
+        waiting.with { jobs in
+            let taken = jobs?.isEmpty == false ? jobs : nil
+            jobs = taken == nil ? nil : []
+            return (taken, false)
+        }
+    }
+}
