@@ -171,7 +171,6 @@ uint64_t vencejo_address_limit(void) {
     return limit.rlim_cur;
 }
 
-#define TRIM_THRESHOLD (64 << 20)
 static int arena_count = 0;
 
 // Frees a large piece in this thread's arena, and in those of `left` more threads. They all exist at the same time, so
@@ -188,11 +187,17 @@ static void *visit_arenas(void *left) {
 
 // malloc_trim leaves the end of all arenas but the first alone. A thread that has written a snapshot leaves tens of
 // megabytes there, which only go when something large is freed in its arena.
-static void trim_heap(void) {
-    if (arena_count > 0) {
+//
+// glibc raises its two thresholds with the sizes that a program frees, but no longer once one has been set. So they are
+// left alone until much is unused, and then get the highest values that glibc would give them.
+static void trim_heap(size_t unused) {
+    if (arena_count > 0 && unused >= 8 << 20) {
+        mallopt(M_MMAP_THRESHOLD, 32 << 20);
         mallopt(M_TRIM_THRESHOLD, 0);
+        mallopt(M_TOP_PAD, 0);
         visit_arenas((void *)(uintptr_t)(2 * arena_count));
-        mallopt(M_TRIM_THRESHOLD, TRIM_THRESHOLD);
+        mallopt(M_TOP_PAD, 128 << 10);
+        mallopt(M_TRIM_THRESHOLD, 64 << 20);
     }
     malloc_trim(0);
 }
@@ -203,20 +208,16 @@ void vencejo_release_heap(size_t least) {
     size_t unused = mallinfo2().fordblks;
     if (unused < left) left = unused;
     if (unused < left + least) return;
-    trim_heap();
+    trim_heap(unused);
     left = mallinfo2().fordblks;
 #else
-    (void)least;
-    trim_heap();
+    trim_heap(least);
 #endif
 }
 
 void vencejo_bound_heap(int arenas) {
     arena_count = arenas;
     mallopt(M_ARENA_MAX, arenas);
-    // glibc raises both thresholds up to these values by itself, but no longer once `trim_heap` has set one.
-    mallopt(M_MMAP_THRESHOLD, TRIM_THRESHOLD / 2);
-    mallopt(M_TRIM_THRESHOLD, TRIM_THRESHOLD);
 }
 
 extern _Bool _swift_disableExclusivityChecking;

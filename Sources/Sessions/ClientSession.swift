@@ -26,17 +26,12 @@ class ClientSession {
     /// Publishes and history reads that the broker has not answered. Subscribes are not counted, because the limit of
     /// rooms per session bounds them. An SDK sends them all at once, and gives up the connection if one takes too long.
     private(set) final var outstanding = 0
-    /// A drain has asked the session to leave. Nothing more is read, but pending replies and messages are still
-    /// written.
-    private final var isLeaving = false
     /// The remaining allowance of the namespaces' publish rates.
     private final var allowance = PublishAllowance()
 
     // Outbound.
     /// Frames that wait for the connection. Nil if there are none.
     private final var backlog: OutboundQueue?
-    /// Nothing is written yet, because the connect reply has to be first.
-    private final var isHeld = false
     /// Rooms whose messages will be read from the log later.
     private final var pausedRooms: [HubRoomID] = []
     private final var droppedCount: UInt64 = 0
@@ -51,6 +46,11 @@ class ClientSession {
     final var isReported = false
     /// The end of the connection has been reported.
     final var hasDeparted = false
+    /// A drain has asked the session to leave. Nothing more is read, but pending replies and messages are still
+    /// written.
+    private final var isLeaving = false
+    /// Nothing is written yet, because the connect reply has to be first.
+    private final var isHeld = false
 
     final var memberships: [Membership] = []
 
