@@ -261,7 +261,8 @@ final class Subscriber: Client {
         if gap.reason == .epoch, !mayEnd {
             simulation.fail("session \(number) at \(before ?? 0) of \(room) was told that its history is over: \(gap)")
         }
-        if !isConsumer, let before, gap.from != before + 1 {
+        // After a room has ended, the offsets of the gap are those of its new epoch.
+        if !isConsumer, gap.reason != .epoch, let before, gap.from != before + 1 {
             simulation.fail("session \(number) at \(before) of \(room) was told of a gap from \(gap.from) to \(gap.to)")
         }
     }
