@@ -53,7 +53,7 @@ void vencejo_release_heap(size_t least);
 // Begins to load the cache line with this address.
 static inline void vencejo_prefetch(const void *address) { __builtin_prefetch(address); }
 
-// Bounds the number of malloc arenas, and the unused memory at the end of each (mallopt(3)).
+// Bounds the number of malloc arenas (mallopt(3)), all of which `vencejo_release_heap` visits.
 void vencejo_bound_heap(int arenas);
 
 // Ends the Swift runtime's checks of exclusive access, which packages that we depend on are compiled with
