@@ -162,13 +162,16 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
             idleTime = idleTime + time
             busyPolling?.waited(time)
         }
-        guard let busyPolling, busyPolling.isWorthwhile else { return poll(ready, patience) }
-        repeat {
-            let count = poll(ready, 0)
-            if count > 0 { return count }
-        } while MonotonicClock.now() - start < BusyPolling.limit
+        guard busyPolling?.isWorthwhile(at: start) == true else { return poll(ready, patience) }
+        var (count, now) = (0, start)
+        while count == 0, now - start < BusyPolling.limit {
+            sched_yield()
+            count = poll(ready, 0)
+            now = MonotonicClock.now()
+        }
+        busyPolling?.looked(from: start, to: now)
         // The next timer is closer than before.
-        return poll(ready, self.patience())
+        return count > 0 ? count : poll(ready, self.patience())
     }
 
     private func poll(_ ready: UnsafeMutablePointer<vencejo_ready>, _ patience: Int64) -> Int {

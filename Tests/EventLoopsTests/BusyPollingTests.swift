@@ -8,17 +8,36 @@ import Testing
     func afterShortWaits() {
         var polling = BusyPolling()
         for _ in 1..<BusyPolling.row {
-            polling.waited(.microseconds(50))
-            #expect(!polling.isWorthwhile)
+            polling.waited(BusyPolling.limit)
+            #expect(!polling.isWorthwhile(at: .zero))
         }
-        polling.waited(.microseconds(51))
+        polling.waited(BusyPolling.limit + .microseconds(1))
         for _ in 1..<BusyPolling.row { polling.waited(.microseconds(1)) }
-        #expect(!polling.isWorthwhile)
+        #expect(!polling.isWorthwhile(at: .zero))
         for _ in 1...100 {
             polling.waited(.microseconds(1))
-            #expect(polling.isWorthwhile)
+            #expect(polling.isWorthwhile(at: .zero))
         }
         polling.waited(.milliseconds(1))
-        #expect(!polling.isWorthwhile)
+        #expect(!polling.isWorthwhile(at: .zero))
+    }
+
+    @Test("a loop that loses its processor while it looks sleeps instead, for longer each time, until that ends")
+    func besideComputation() {
+        var (polling, now) = (BusyPolling(), Instant.zero)
+        for _ in 0..<BusyPolling.row { polling.waited(.microseconds(1)) }
+        /// Returns the milliseconds of the pause that follows.
+        func look(for time: Interval) -> Int {
+            polling.looked(from: now, to: now + time)
+            now = now + time
+            var pause = 0
+            while !polling.isWorthwhile(at: now) { (now, pause) = (now + .milliseconds(1), pause + 1) }
+            return pause
+        }
+        #expect(look(for: BusyPolling.limit * 2) == 0)
+        let pauses = (0..<13).map { _ in look(for: .milliseconds(3)) }
+        #expect(pauses.prefix(3) == [2, 4, 8] && pauses.suffix(2) == [4000, 4000])
+        #expect((0..<3000).allSatisfy { _ in look(for: .microseconds(20)) == 0 })
+        #expect(look(for: .milliseconds(3)) == 2)
     }
 }
