@@ -1,3 +1,4 @@
+import DequeModule
 import Keys
 import PeerProtocol
 import Primitives
@@ -18,11 +19,16 @@ extension Broker {
         if replica.group != .control, !replica.isFaulty { replica.saver.consider() }
     }
 
-    /// True if entries wait for `resumeApplying`, which should be called as soon as the outbox has been sent.
-    package var hasPostponed: Bool { !postponedReplicas.isEmpty }
+    /// True if work waits for `resumeApplying`, which should be called as soon as the outbox has been sent.
+    package var hasPostponed: Bool { !postponedReplicas.isEmpty || !tableBacklogs.isEmpty }
 
-    /// Lets the next `settle` apply the entries that have given way to the writes of the last one.
+    /// Lets the next `settle` apply the entries that have given way to the writes of the last one, and enters a few
+    /// changes into a table: not all, because an acknowledgement or a new command should not wait for them.
     package func resumeApplying() {
+        if let owner = tableBacklogs.popFirst() {
+            owner.withState { $0.reduceTableBacklog() }
+            if owner.withState({ $0.hasTableBacklog }) { tableBacklogs.append(owner) }
+        }
         while let replica = postponedReplicas.popLast() {
             replica.raft.resumeApplying()
             replica.mark()
@@ -160,6 +166,11 @@ extension Broker {
         }
         owner.housekeep()
         if owner.hasQueued { replica.mark() }
+        if let rooms = replica.roomOwner, rooms.withState({ $0.hasTableBacklog }),
+            !tableBacklogs.contains(where: { $0 === rooms })
+        {
+            tableBacklogs.append(rooms)
+        }
     }
 
     // MARK: Apply

@@ -48,6 +48,8 @@ package final class Broker: PeerMessageRouter {
     private var relaysUnderWay: [Relay] = []
     private var replicasUnderWay: [Replica] = []
     var postponedReplicas: [Replica] = []
+    /// The partitions with changes that are not in their tables yet.
+    var tableBacklogs: Deque<RoomOwner> = []
     private var isSettling = false
     /// Partitions that this node leads although entries may be missing, and since when. Not reported yet.
     var takenInDoubt: [(partition: PartitionID, at: Instant)] = []

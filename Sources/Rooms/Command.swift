@@ -87,21 +87,6 @@ package struct PublishCommand: Equatable, Sendable {
         body = data[(data.startIndex + reader.position)...]
     }
 
-    /// Returns the key of an encoded command that changes this room's table, where it lies.
-    static func key(in raw: UnsafeRawBufferPointer, for room: RoomName) throws(DecodeError) -> UnsafeRawBufferPointer? {
-        var reader = ByteReader(raw)
-        func part() throws(DecodeError) -> UnsafeRawBufferPointer {
-            try reader.readRaw(count: try reader.readCount(limit: .max, "publish command"))
-        }
-        let flags = try reader.readByte()
-        guard flags & ~3 == 4, room.isEqual(to: try part()) else { return nil }
-        if flags & 1 != 0 { _ = (try part(), try reader.readVarint(), try reader.readVarint()) }
-        if flags & 2 != 0 { _ = try part() }
-        _ = try TableTerms(from: &reader)
-        let body = try reader.readRaw(count: reader.remaining)
-        return MessageBody.keyRange(in: body).map { UnsafeRawBufferPointer(rebasing: body[$0]) }
-    }
-
     /// Decodes a length-prefixed command. `reader` reads `data`, of which the command's fields are slices.
     init(from reader: inout ByteReader, of data: [UInt8]) throws(DecodeError) {
         let count = try reader.readCount(limit: reader.remaining, "publish command")

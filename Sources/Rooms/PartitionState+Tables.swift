@@ -7,12 +7,16 @@ import Primitives
 /// and applies the later publications therefore has the table.
 extension PartitionState {
     /// Returns why a publish with a key is not appended, or nil if it is.
-    func refusal(of body: ArraySlice<UInt8>, _ terms: TableTerms, in slot: Int) -> PublishOutcome? {
-        let isCrowded = terms.keysMax > 0 && tables[slot]?.count ?? 0 >= terms.keysMax
-        let isTight = isCrowded || tableBytes + body.count > KeyedTable.bytesMax
-        guard isTight || !terms.conditions.isEmpty else { return nil }
-        let table = tables[slot] ?? KeyedTable()
-        let unmet = terms.conditions.firstIndex { condition in
+    mutating func refusal(of body: ArraySlice<UInt8>, _ terms: TableTerms, in slot: Int) -> PublishOutcome? {
+        if !terms.conditions.isEmpty, let unmet = firstUnmet(terms.conditions, in: slot) {
+            return .unmet(condition: UInt64(unmet))
+        }
+        return MessageBody.isRemoval(body) || tables.fits(body, in: slot, keysMax: terms.keysMax) ? nil : .tableFull
+    }
+
+    private mutating func firstUnmet(_ conditions: [TableTerms.Condition], in slot: Int) -> Int? {
+        let table = tables.table(in: slot) ?? KeyedTable()
+        return conditions.firstIndex { [now] condition in
             switch condition {
             case .absent(let key): table.publication(of: key[...], at: now) != nil
             case .present(let key): table.publication(of: key[...], at: now) == nil
@@ -20,58 +24,35 @@ extension PartitionState {
             case .noKeyBegins(let prefix): table.hasKey(beginningWith: prefix[...])
             }
         }
-        if let unmet { return .unmet(condition: UInt64(unmet)) }
-        guard isTight, !MessageBody.isRemoval(body), let key = MessageBody.key(of: body) else { return nil }
-        let former = table.stored(key)
-        let fits = tableBytes - (former?.bytes ?? 0) + body.count <= KeyedTable.bytesMax
-        return fits && (!isCrowded || former?.isCounted == true) ? nil : .tableFull
     }
 
     /// The publication has been appended.
     mutating func enter(_ publication: Publication, _ terms: TableTerms, in slot: Int) {
         guard MessageBody.isKeyed(publication.body) else { return }
-        let (growth, isEmpty) = tables[slot, default: KeyedTable()].apply(publication, timeToLive: terms.timeToLive)
-        tableBytes += growth
-        noteTable(in: slot, isEmpty: isEmpty)
-        guard terms.timeToLive > 0, !isEmpty else { return }
+        let hasRows = tables.apply(publication, timeToLive: terms.timeToLive, in: slot)
+        noteTable(in: slot, isEmpty: !hasRows)
+        guard terms.timeToLive > 0, hasRows else { return }
         let deadline = now + min(terms.timeToLive, .max - now)
         if deadline < keyExpiries.key(of: slot) ?? .max { keyExpiries.set(slot, to: deadline) }
     }
 
-    /// Prefetches the rows that the next publishes of an entry change in this room. Returns the position up to which
-    /// another call would be of no use. Whoever applies the publishes handles what cannot be decoded.
-    mutating func prefetchRows(of room: RoomName, from place: ByteReader) -> Int {
-        guard !place.isAtEnd, let slot = roomIndex[room], tables[slot]?.isWorthPrefetching == true else {
-            return place.position + 4096
-        }
-        // More rows would push each other out of the nearest cache.
-        let limit = 32
-        var reader = place
-        var fences: [UInt128] = []
-        fences.reserveCapacity(limit)
-        do throws(DecodeError) {
-            for _ in 0..<limit {
-                guard try reader.readByte() == CommandBatchWriter.Tag.publish.rawValue else { break }
-                _ = (try reader.read(UInt64.self), try reader.readVarint(), try reader.readVarint())
-                let command = try reader.readRaw(count: try reader.readCount(limit: .max, "publish command"))
-                if let key = try PublishCommand.key(in: command, for: room) { fences.append(KeyedTable.fence(of: key)) }
-            }
-        } catch {}
-        tables[slot]?.prefetch(fences)
-        return reader.position
-    }
+    /// True if changes have been decided, but not entered into their tables yet.
+    package var hasTableBacklog: Bool { tables.hasBacklog }
+
+    /// Enters some of these changes. It has no visible effect, and saves a later reader the time.
+    package mutating func reduceTableBacklog() { tables.enterSome() }
+
+    /// The size of the messages in all tables, or a little more while there is a backlog.
+    package var tableBytes: Int { tables.byteCount }
 
     private mutating func noteTable(in slot: Int, isEmpty: Bool) {
         rooms[slot].hasTable = !isEmpty
-        guard isEmpty else { return vacancies.remove(slot) }
-        tables[slot] = nil
-        keyExpiries.remove(slot)
+        if isEmpty { keyExpiries.remove(slot) } else { vacancies.remove(slot) }
     }
 
     /// Returns the number of keys that the room had.
     mutating func clearTable(of room: RoomName) -> Int {
-        guard let slot = roomIndex[room], let count = tables[slot]?.count else { return 0 }
-        tables[slot]?.clear(upTo: rooms[slot].next - 1)
+        guard let slot = roomIndex[room], let count = tables.clear(slot, upTo: rooms[slot].next - 1) else { return 0 }
         keyExpiries.set(slot, to: 0)
         return count
     }
@@ -98,9 +79,12 @@ extension PartitionState {
 
     // MARK: For the owner
 
-    package func table(of room: RoomName) -> KeyedTable { roomIndex[room].flatMap { tables[$0] } ?? KeyedTable() }
+    package mutating func table(of room: RoomName) -> KeyedTable {
+        guard let slot = roomIndex[room] else { return KeyedTable() }
+        return tables.table(in: slot) ?? KeyedTable()
+    }
 
-    package func page(_ query: TableQuery, at time: Timestamp) -> TablePage {
+    package mutating func page(_ query: TableQuery, at time: Timestamp) -> TablePage {
         let head = head(of: query.room)
         return TablePage(query, of: table(of: query.room), Position(epoch: head.epoch, offset: head.next - 1), at: time)
     }
@@ -112,7 +96,7 @@ extension PartitionState {
     package mutating func expiredKeys(at time: Timestamp, limit: Int) -> [PublishCommand] {
         var commands: [PublishCommand] = []
         for slot in keyExpiries.slots(upTo: time, limit: limit).sorted() where commands.count < limit {
-            guard let (rows, due) = tables[slot]?.expired(at: time, limit: limit - commands.count) else { continue }
+            guard let (rows, due) = tables.expired(in: slot, at: time, limit: limit - commands.count) else { continue }
             if due < .max { keyExpiries.set(slot, to: due) } else { keyExpiries.remove(slot) }
             for (key, offset) in rows {
                 let terms = TableTerms([.unchanged(key, offset: offset)])
@@ -125,21 +109,20 @@ extension PartitionState {
     // MARK: Snapshots
 
     func encodeTables(into writer: inout ByteWriter) {
-        writer.writeVarint(UInt64(tables.count))
-        for slot in tables.keys.sorted() {
+        let all = tables.all
+        writer.writeVarint(UInt64(all.count))
+        for (slot, table) in all {
             writer.writeBytes(rooms[slot].name.bytes)
-            tables[slot]?.encode(into: &writer)
+            table.encode(into: &writer)
         }
     }
 
     mutating func restoreTables(from reader: inout ByteReader) throws(DecodeError) {
         for _ in 0..<(try reader.readCount(limit: rooms.count, "tables")) {
             let room = RoomName(try reader.readBytes(limit: 1024, "room"))
-            guard let slot = roomIndex[room], tables[slot] == nil else { throw .malformed("table's room") }
-            keyExpiries.set(slot, to: 0)
             let table = try KeyedTable(from: &reader)
-            tables[slot] = table
-            tableBytes += table.byteCount
+            guard let slot = roomIndex[room], tables.restore(table, in: slot) else { throw .malformed("table's room") }
+            keyExpiries.set(slot, to: 0)
             noteTable(in: slot, isEmpty: table.isEmpty)
         }
     }

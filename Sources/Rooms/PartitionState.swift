@@ -53,8 +53,7 @@ package struct PartitionState: Sendable {
     var eras = RoomEras()
     var relays = RelayStreams<PublishOutcome>()
     var schedule = Schedule()
-    /// By slot, for rooms with keys.
-    var tables: [Int: KeyedTable] = [:]
+    var tables = RoomTables()
     /// Publishes in the retained log that were rejected, by log index and position among the entry's publishes.
     var rejected: Deque<Rejected> = []
 
@@ -82,8 +81,6 @@ package struct PartitionState: Sendable {
     var vacancies = SlotQueue()
     /// By room: no key of its table expires before this.
     var keyExpiries = SlotQueue()
-    /// The size of the messages in all tables.
-    package internal(set) var tableBytes = 0
     /// Approximate size of all retained messages in the log.
     package internal(set) var retainedBytes = 0
     /// Approximate size of all messages that were dropped since this value was created.
@@ -171,7 +168,6 @@ package struct PartitionState: Sendable {
         if format > PartitionState.firstFormat { noteWritten(data.count, index, isMove: false) }
         var ordinal: UInt32 = 0
         var movedRuns: UInt32 = 0
-        var prefetchedTo = 0
         while !reader.isAtEnd {
             let tag = try reader.readByte()
             switch CommandBatchWriter.Tag(rawValue: tag) {
@@ -194,9 +190,6 @@ package struct PartitionState: Sendable {
                 }
                 let command = try PublishCommand(decoding: bytes, of: data[start..<(start + count)])
                 applyPublish(index, ordinal, relay, sequence, seen, command, &effects)
-                if command.terms != nil, reader.position >= prefetchedTo {
-                    prefetchedTo = prefetchRows(of: command.room, from: reader)
-                }
                 ordinal += 1
             case .release:
                 applyRelease(try Release(from: &reader, of: data), index, ordinal, &effects)

@@ -192,7 +192,7 @@ package struct MessageBody: Equatable, Sendable {
     }
 
     static func isKeyed(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & keyed != 0 }
-    static func isRemoval(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & removal != 0 }
+    static func isRemoval(_ body: some Collection<UInt8>) -> Bool { (body.first ?? 0) & removal != 0 }
 
     /// The time to live of an encoded body, or 0. Does not decode the rest.
     package static func timeToLive(of body: ArraySlice<UInt8>) -> UInt64 {

@@ -23,7 +23,7 @@ package struct RoomName: Hashable, Sendable, CustomStringConvertible {
 
     package static func == (a: RoomName, b: RoomName) -> Bool { b.bytes.withUnsafeBytes { a.isEqual(to: $0) } }
 
-    func isEqual(to other: UnsafeRawBufferPointer) -> Bool {
+    private func isEqual(to other: UnsafeRawBufferPointer) -> Bool {
         bytes.withUnsafeBytes { $0.count == other.count && RoomName.isEqual($0, other) }
     }
 

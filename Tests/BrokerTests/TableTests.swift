@@ -52,6 +52,18 @@ import Testing
             .map { "\($0[3]) \($0[7])" }.filter { !$0.hasPrefix("node_") }
     }
 
+    @Test("every replica enters its backlog soon, although nobody reads the table there")
+    func unreadTable() throws {
+        let (cluster, _, one, other) = try start { $0.lifecycleRoom = TableTests.room }
+        for number in 0..<100 { report("+guest\(number)", to: cluster, at: one) }
+        cluster.run(milliseconds: 200)
+        for node in [one, other] {
+            var state = try state(cluster, at: node)
+            #expect(!state.hasTableBacklog && !cluster.broker(node).hasPostponed)
+            #expect(state.table(of: TableTests.room).count > 100)
+        }
+    }
+
     @Test("events are written once and in order while the room's owner dies, and its own clients are reported as gone")
     func ownerDies() throws {
         let (cluster, owner, one, _) = try start { $0.lifecycleRoom = TableTests.room }
@@ -151,6 +163,7 @@ import Testing
         #expect(try changes().count == 7 && changes()[5].contains("expires_at_ms") && changes()[6] == "m*a null")
         run("FLUSHALL")
         cluster.run(milliseconds: 200)
-        #expect(try state(cluster, at: node).table(of: TableTests.room).count == 0)
+        var cleared = try state(cluster, at: node)
+        #expect(cleared.table(of: TableTests.room).count == 0)
     }
 }

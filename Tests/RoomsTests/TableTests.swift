@@ -22,7 +22,7 @@ extension Partition {
 
     /// "key=value", read in pages.
     fileprivate func rows(limit: Int = 3) throws -> [String] {
-        var (rows, next) = ([String](), [UInt8]?([]))
+        var (rows, next, state) = ([String](), [UInt8]?([]), state)
         while let after = next {
             let page = state.page(TableQuery(room: RoomName("t"), after: after, limit: limit), at: now)
             for body in try page.publications.map({ try MessageBody(decoding: $0.body) }) {
@@ -33,7 +33,10 @@ extension Partition {
         return rows
     }
 
-    fileprivate var keyCount: Int { state.table(of: RoomName("t")).count }
+    fileprivate var keyCount: Int {
+        var state = state
+        return state.table(of: RoomName("t")).count
+    }
 }
 
 @Suite struct TableTests {
@@ -77,7 +80,9 @@ extension Partition {
             try partition.entry { batch in
                 for _ in 0..<100 {
                     sequence += 1
-                    let (key, value) = ("device:\(chance.below(5000))", String(repeating: "\(sequence) ", count: 16))
+                    let number = chance.below(5000)
+                    let key = (number % 3 == 0 ? "devices that begin alike:" : "device:") + "\(number)"
+                    let value = String(repeating: "\(sequence) ", count: 16)
                     var message = MessageBody(payload: Array(value.utf8)[...])
                     message.key = Array(key.utf8)
                     var command = PublishCommand(RoomName(chance.below(10) == 0 ? "other" : "t"), message)
@@ -97,6 +102,54 @@ extension Partition {
         }
         let isEqual = try partition.rows(limit: 100) == model.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
         #expect(isEqual && model.count > 4000)
+    }
+
+    @Test(
+        "replicas decide alike and have the same snapshots, whenever they enter their backlogs",
+        arguments: 0..<UInt64(3)
+    )
+    func backlog(seed: UInt64) throws {
+        var (eager, lazy, chance) = (try Partition(), try Partition(), Xoshiro256(seed: seed))
+        var refused = 0
+        for step in 1...3000 {
+            let key = "k\(chance.below(60))"
+            let value = step > 1500 && chance.below(20) == 0 ? nil : String(repeating: "1", count: 1 + step % 70)
+            var terms = TableTerms(keysMax: step < 100 || step > 1500 ? 40 : 0)
+            if step > 1500, chance.below(20) == 0 { terms.conditions = [.absent(Array(key.utf8))] }
+            let outcome = try eager.set(key, value, terms)
+            while eager.state.hasTableBacklog { eager.state.reduceTableBacklog() }
+            try #require(try lazy.set(key, value, terms) == outcome)
+            if outcome == .tableFull { refused += 1 }
+            if step == 1600 {
+                lazy.state = try PartitionState(partition: PartitionID(3), snapshot: lazy.state.encodeSnapshot())
+            }
+            if step > 1500, chance.below(10) == 0 { lazy.state.reduceTableBacklog() }
+            if step % 100 == 0 { try #require(lazy.state.encodeSnapshot() == eager.state.encodeSnapshot()) }
+            try #require((0...256 << 10).contains(lazy.state.tableBytes - eager.state.tableBytes))
+        }
+        while lazy.state.hasTableBacklog { lazy.state.reduceTableBacklog() }
+        #expect(lazy.state.tableBytes == eager.state.tableBytes && refused > 0)
+    }
+
+    @Test("keys of any bytes and lengths are in the order of their bytes", arguments: 0..<UInt64(3))
+    func order(seed: UInt64) {
+        var (table, chance) = (KeyedTable(), Xoshiro256(seed: seed))
+        var model: [[UInt8]: UInt64] = [:]
+        for offset in 1...UInt64(6000) {
+            // Zeros look like the end of a short key, and long keys begin alike.
+            let start = [UInt8](repeating: 0, count: Int(chance.below(20)))
+            let key = start + (0...chance.below(4)).map { _ in [0, 1, 0x80, 0xff][Int(chance.below(4))] }
+            let isRemoval = chance.below(offset < 4000 ? 5 : 1) == 0
+            let value = [UInt8](repeating: 7, count: Int(chance.below(chance.below(500) == 0 ? 70_000 : 40)))
+            let body = isRemoval ? MessageBody(removing: key) : MessageBody(payload: value[...], key: key)
+            #expect(table.publication(of: key[...], at: 0)?.offset == model[key])
+            table.apply(Publication(offset: offset, timestamp: 1, body: body.encoded()[...]))
+            model[key] = isRemoval ? nil : offset
+            guard offset % 1000 == 0 else { continue }
+            let expected = model.sorted { $0.key.lexicographicallyPrecedes($1.key) }.map(\.value)
+            let isEqual = table.page(after: [], limit: .max, bytes: .max, at: 0).publications.map(\.offset) == expected
+            #expect(isEqual && table.count == model.count)
+        }
     }
 
     @Test("a change whose condition does not hold takes no offset, also when the history is read from the log")

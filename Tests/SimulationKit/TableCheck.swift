@@ -87,7 +87,7 @@ extension Simulation {
     private func stored(_ room: RoomName) -> [[UInt8]: UInt64]? {
         let partition = swarm.broker.hub.map.partition(of: room)
         guard let node = owner(of: Int(partition.rawValue)),
-            let state = node.broker(of: GroupID(partition: partition)).partitionState(partition)
+            var state = node.broker(of: GroupID(partition: partition)).partitionState(partition)
         else { return nil }
         var table: [[UInt8]: UInt64] = [:]
         let page = state.table(of: room).page(after: [], limit: .max, bytes: .max, at: 0)

@@ -1,0 +1,150 @@
+import Primitives
+
+/// The tables of a partition's keyed rooms, by the rooms' slots.
+///
+/// To find a row in a large table takes about as long as all the rest of a publish, and most changes are decided
+/// without it. They wait in a *backlog*, and are entered together, usually after their answers have been sent.
+/// Whatever reads a table enters them first, so nothing depends on how long they have waited.
+struct RoomTables: Sendable {
+    /// So many rows are looked up together. More would push each other out of the nearest cache.
+    private static let step = 32
+    /// The most bytes of the rows in the backlog.
+    private static let backlogBytes = 256 << 10
+
+    private var tables: [Int: KeyedTable] = [:]
+    /// The rows that wait to be set, and the room of each. None of them can leave a table empty.
+    private var backlog: [NewRow] = []
+    private var slots: [Int] = []
+    /// The memory in which they are encoded.
+    private var memory: [UInt8] = []
+    /// So many rows at the beginning of the backlog have been entered.
+    private var entered = 0
+    /// The keys of all tables, and the size of their messages. Rows in the backlog count as if they replaced none.
+    private var keyCount = 0
+    private(set) var byteCount = 0
+
+    var isEmpty: Bool { tables.isEmpty && backlog.isEmpty }
+    var hasBacklog: Bool { !backlog.isEmpty }
+
+    // MARK: Reading
+
+    mutating func table(in slot: Int) -> KeyedTable? {
+        catchUp()
+        return tables[slot]
+    }
+
+    /// Returns whether a table can take a message that sets a key. A `keysMax` of 0 allows any number of keys.
+    mutating func fits(_ body: ArraySlice<UInt8>, in slot: Int, keysMax: Int) -> Bool {
+        let hasKeysLeft = keysMax == 0 || keyCount < keysMax || (tables[slot]?.count ?? 0) + backlog.count < keysMax
+        if hasKeysLeft, byteCount + body.count <= KeyedTable.bytesMax { return true }
+        guard let key = MessageBody.key(of: body) else { return true }
+        let table = table(in: slot) ?? KeyedTable()
+        let former = table.stored(key)
+        return byteCount - (former?.bytes ?? 0) + body.count <= KeyedTable.bytesMax
+            && (keysMax == 0 || table.count < keysMax || former?.isCounted == true)
+    }
+
+    // MARK: Changing
+
+    /// Sets or removes the row that the publication names, and returns whether the room has any rows afterwards.
+    mutating func apply(_ publication: Publication, timeToLive: UInt64, in slot: Int) -> Bool {
+        let (offset, timestamp) = (publication.offset, publication.timestamp)
+        if publication.body.withUnsafeBytes({ postpone($0, offset, timestamp, timeToLive, slot) }) { return true }
+        catchUp()
+        change(slot) { $0.apply(publication, timeToLive: timeToLive) }
+        if tables[slot]?.isEmpty == true { tables[slot] = nil }
+        return tables[slot] != nil
+    }
+
+    /// Adds the change to the backlog, unless it is a removal or very large.
+    private mutating func postpone(
+        _ body: UnsafeRawBufferPointer,
+        _ offset: UInt64,
+        _ timestamp: Timestamp,
+        _ timeToLive: UInt64,
+        _ slot: Int
+    ) -> Bool {
+        let size = body.count + TableRow.overheadMax
+        guard size <= RoomTables.backlogBytes else { return false }
+        if backlogEnd + size > RoomTables.backlogBytes { catchUp() }
+        let start = backlogEnd
+        if memory.count < start + size { memory += repeatElement(0, count: max(size, memory.count)) }
+        let row = memory.withUnsafeMutableBytes { NewRow(body, offset, timestamp, timeToLive, into: $0, at: start) }
+        guard let row else { return false }
+        backlog.append(row)
+        slots.append(slot)
+        (keyCount, byteCount) = (keyCount + 1, byteCount + row.bodyBytes)
+        return true
+    }
+
+    private var backlogEnd: Int { backlog.last?.whole.upperBound ?? 0 }
+
+    /// Enters the oldest rows of the backlog. This takes some microseconds.
+    mutating func enterSome() {
+        let limit = min(entered + RoomTables.step, backlog.count)
+        var rows: [NewRow] = []
+        swap(&rows, &backlog)
+        while entered < limit {
+            let slot = slots[entered]
+            let run = entered..<(slots[entered..<limit].firstIndex { $0 != slot } ?? limit)
+            for index in run { (keyCount, byteCount) = (keyCount - 1, byteCount - rows[index].bodyBytes) }
+            change(slot) { [memory] table in
+                rows.withUnsafeMutableBufferPointer { rows in
+                    memory.withUnsafeBytes { table.set(UnsafeMutableBufferPointer(rebasing: rows[run]), in: $0) }
+                }
+            }
+            entered = run.upperBound
+        }
+        swap(&rows, &backlog)
+        guard entered == backlog.count else { return }
+        let isSmall = memory.count <= 16 << 10
+        backlog.removeAll(keepingCapacity: isSmall)
+        slots.removeAll(keepingCapacity: isSmall)
+        if !isSmall { memory = [] }
+        entered = 0
+    }
+
+    private mutating func change(_ slot: Int, _ body: (inout KeyedTable) -> Void) {
+        func growth(of table: inout KeyedTable) -> (keys: Int, bytes: Int) {
+            let (keys, bytes) = (table.count, table.byteCount)
+            body(&table)
+            return (table.count - keys, table.byteCount - bytes)
+        }
+        let (keys, bytes) = growth(of: &tables[slot, default: KeyedTable()])
+        (keyCount, byteCount) = (keyCount + keys, byteCount + bytes)
+    }
+
+    private mutating func catchUp() {
+        while hasBacklog { enterSome() }
+    }
+
+    /// Lets all rows of a room expire, and returns the number of its keys. Nil if it has no table.
+    mutating func clear(_ slot: Int, upTo offset: UInt64) -> Int? {
+        guard let count = table(in: slot)?.count else { return nil }
+        change(slot) { $0.clear(upTo: offset) }
+        return count
+    }
+
+    /// See `KeyedTable.expired`. Nil if the room has no table.
+    mutating func expired(in slot: Int, at time: Timestamp, limit: Int) -> KeyedTable.Expired? {
+        catchUp()
+        return tables[slot]?.expired(at: time, limit: limit)
+    }
+
+    // MARK: Snapshots
+
+    /// All tables, sorted by slot.
+    var all: [(slot: Int, table: KeyedTable)] {
+        var copy = self
+        copy.catchUp()
+        return copy.tables.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+    }
+
+    /// Returns false if the room has a table already.
+    mutating func restore(_ table: KeyedTable, in slot: Int) -> Bool {
+        guard tables[slot] == nil else { return false }
+        if !table.isEmpty { tables[slot] = table }
+        (keyCount, byteCount) = (keyCount + table.count, byteCount + table.byteCount)
+        return true
+    }
+}
