@@ -45,6 +45,8 @@ package final class NodeRestore {
     package struct Stock: Sendable {
         /// The retained messages of each room.
         package var rooms: [(name: RoomName, head: RoomHead)] = []
+        /// Those of the keyed rooms that were asked for.
+        package var tables: [(room: RoomName, table: KeyedTable)] = []
         package var keys = 0
         /// Those of the keys that expire.
         package var expiringKeys = 0
@@ -185,8 +187,10 @@ package final class NodeRestore {
 
     /// Makes the data directory, in which the node can then be started.
     ///
-    /// - Parameter until: leaves out what was written later. Nil: everything in the backups.
-    package func finish(until: Timestamp? = nil) throws -> Report {
+    /// - Parameters:
+    ///   - until: leaves out what was written later. Nil: everything in the backups.
+    ///   - tables: selects the keyed rooms whose tables the report gets.
+    package func finish(until: Timestamp? = nil, tables: (RoomName) -> Bool = { _ in false }) throws -> Report {
         guard let last = headers.last else { throw RestoreRefusal("there is no backup") }
         for cut in last.cut.groups where parts[cut.group]?.last?.content.cut != cut {
             throw RestoreRefusal("the backup has no \(cut.group)")
@@ -223,7 +227,7 @@ package final class NodeRestore {
         if let until, !hasOlder {
             throw RestoreRefusal("nothing in this backup is from before \(UTCText.of(until))")
         }
-        var stock = try stock(of: store, ends)
+        var stock = try stock(of: store, ends, tables)
         let identity = try begin(store, last.cut, ends, counting: &stock)
         try store.close()
         try target.finish()
@@ -307,7 +311,9 @@ package final class NodeRestore {
     // MARK: What there is
 
     /// Applies all logs, to see what is in them. The node will do so again when it starts.
-    private func stock(of store: LogStore<PosixDisk>, _ ends: [GroupID: LogIndex]) throws -> Stock {
+    private func stock(of store: LogStore<PosixDisk>, _ ends: [GroupID: LogIndex], _ tables: (RoomName) -> Bool) throws
+        -> Stock
+    {
         var stock = Stock()
         for (group, end) in ends.sorted(by: { $0.key < $1.key }) {
             guard let partition = group.partition else { continue }
@@ -328,6 +334,7 @@ package final class NodeRestore {
                     return true
                 }
                 stock.rooms += rooms.roomNames.map { ($0, rooms.head(of: $0)) }
+                stock.tables += rooms.roomNames.filter(tables).map { ($0, rooms.table(of: $0)) }
             } else {
                 let share = share(of: partition)
                 var keys =

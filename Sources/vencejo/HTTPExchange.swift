@@ -11,6 +11,8 @@ package struct TLSIdentity: Equatable, Sendable {
     private var certificate = ""
     private var key = ""
 
+    init() {}
+
     /// Returns nil if requests to the admin port at `host` can do without TLS, and need no certificate.
     init?(_ admin: ClusterConfiguration.Admin, _ host: String) {
         let needsTLS = admin.needsTLS && !ClusterConfiguration.Node.isLoopback(host)

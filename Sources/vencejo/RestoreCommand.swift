@@ -31,13 +31,13 @@ struct RestoreCommand: AsyncParsableCommand {
     @Option(name: .long, help: "Leave out what was written later, e.g. 2026-12-22T20:00:00Z.")
     var until: String?
 
-    @Option(name: .long, help: "Publish the messages of these rooms again, e.g. 'orders:*'.")
+    @Option(name: .long, help: "Bring back the messages of these rooms, or the keys of keyed ones, e.g. 'orders:*'.")
     var rooms: String?
 
     @Option(name: .long, help: "Bring these keys back, with their expiry, e.g. 'cart:*'.")
     var keys: String?
 
-    @Flag(name: .long, help: "With --keys: overwrite keys that are there. Without this, they stay as they are.")
+    @Flag(name: .long, help: "With --keys and --rooms: overwrite keys that are there, instead of leaving them.")
     var replace = false
 
     @Option(name: .long, help: "With --rooms: the token of a user who may publish there. See: vencejo token --help.")
@@ -69,7 +69,7 @@ struct RestoreCommand: AsyncParsableCommand {
             throw ValidationError("--until is a time in UTC such as 2026-12-22T20:00:00Z")
         }
         if drill, rooms != nil || keys != nil { throw ValidationError("--drill brings nothing back into the cluster") }
-        if replace, keys == nil { throw ValidationError("--replace needs --keys") }
+        if replace, keys == nil, rooms == nil { throw ValidationError("--replace needs --keys or --rooms") }
         if metricsFile != nil, !drill { throw ValidationError("--metrics-file needs --drill") }
         if isBeside, first.node != nil || first.data != nil {
             throw ValidationError("--node and --data are for a new cluster, without --rooms, --keys and --drill")
@@ -140,8 +140,13 @@ struct RestoreCommand: AsyncParsableCommand {
         let folder = work ?? ProcessEnvironment.all["TMPDIR"] ?? "/tmp"
         let until = until.flatMap(UTCText.parse)
         let metrics = metricsFile.map { BackupMetrics(path: $0, job: .drill, cluster: configuration.cluster.name) }
+        let glob = rooms.map { Glob(Array($0.utf8)) }
+        func isWanted(_ room: RoomName) -> Bool {
+            glob?.matches(room.bytes) == true && configuration.restoresTable(of: "\(room)")
+        }
         do {
-            try await RestoredNode.run(files, try keyOptions.key(), configuration, until: until, in: folder) { node in
+            let key = try keyOptions.key()
+            try await RestoredNode.run(files, key, configuration, until: until, tables: isWanted, in: folder) { node in
                 var report = RestoreReport(node.report, isJSON: json)
                 defer { report.finish() }
                 let (written, ready) = (node.restoreTime.milliseconds, node.startTime.milliseconds)
@@ -198,19 +203,29 @@ struct RestoreCommand: AsyncParsableCommand {
         let began = MonotonicClock.now()
         let targets = RedisEndpoint.all(of: configuration)
         let restore = KeyRestore(source: node.redis, targets: targets, pattern: pattern, replaces: replace)
-        let outcome = try await restore.run()
+        try tell(try await restore.run(), of: "keys", as: "keys", since: began, &report)
+    }
+
+    /// - Parameter name: how the members of the JSON report begin.
+    private func tell(
+        _ outcome: KeyRestore.Outcome,
+        of subject: String,
+        as name: String,
+        since began: Instant,
+        _ report: inout RestoreReport
+    ) throws {
         let took = MonotonicClock.now() - began
         report.add(
-            "\(outcome.copied) keys are back"
+            "\(outcome.copied) \(subject) are back"
                 + (outcome.kept > 0 ? ", \(outcome.kept) are there and were left (--replace overwrites them)" : "")
                 + ", in \(took.roundedSeconds) s.",
             [
-                "keys_back": outcome.copied, "keys_left": outcome.kept, "keys_refused": outcome.failures,
-                "keys_ms": took.milliseconds,
+                "\(name)_back": outcome.copied, "\(name)_left": outcome.kept, "\(name)_refused": outcome.failures,
+                "\(name)_ms": took.milliseconds,
             ]
         )
         guard outcome.failures > 0 else { return }
-        Output.error("vencejo: \(outcome.failures) keys were not taken: \(outcome.reason)")
+        Output.error("vencejo: \(outcome.failures) \(subject) were not taken: \(outcome.reason)")
         throw ExitCode.failure
     }
 
@@ -220,16 +235,29 @@ struct RestoreCommand: AsyncParsableCommand {
         _ configuration: ClusterConfiguration,
         _ report: inout RestoreReport
     ) async throws {
-        let began = MonotonicClock.now()
         let glob = Glob(Array(pattern.utf8))
         let all = node.report.stock.rooms.filter { !$0.name.isHidden && glob.matches($0.name.bytes) }.map {
             "\($0.name)"
         }
-        // Their histories are only the latest changes, which would undo newer ones and leave out older keys.
-        let (names, keyed) = (all.filter { !configuration.isKeyed($0) }, all.filter(configuration.isKeyed))
-        if let first = keyed.first {
-            Output.error("vencejo: \(keyed.count) keyed rooms, such as \(first), only come back with a whole cluster")
+        if let room = all.first(where: { configuration.isKeyed($0) && !configuration.restoresTable(of: $0) }) {
+            Output.error("vencejo: keyed rooms of nodes and of connections, such as \(room), are left out")
         }
+        let tables = node.report.stock.tables
+        let others = all.filter { !configuration.isKeyed($0) }
+        if tables.isEmpty || !others.isEmpty { try await publishAgain(others, from: node, configuration, &report) }
+        guard !tables.isEmpty else { return }
+        let began = MonotonicClock.now()
+        let outcome = try await TableRestore(target: configuration, replaces: replace).run(tables)
+        try tell(outcome, of: "keys of \(tables.count) keyed rooms", as: "table_keys", since: began, &report)
+    }
+
+    private func publishAgain(
+        _ names: [String],
+        from node: RestoredNode,
+        _ configuration: ClusterConfiguration,
+        _ report: inout RestoreReport
+    ) async throws {
+        let began = MonotonicClock.now()
         var settings = ClientSettings()
         settings.token = token
         let target = try await VencejoClient.connect(configuration.gatewayURLs, settings: settings)

@@ -14,6 +14,11 @@ struct KeyRestore: Sendable {
         var failures = 0
         /// The first refusal.
         var reason = ""
+
+        mutating func noteFailure(_ text: String) {
+            failures += 1
+            if reason.isEmpty { reason = text }
+        }
     }
 
     private static let databases = 16
@@ -109,12 +114,7 @@ struct KeyRestore: Sendable {
                 outcome.copied += 1
                 continue
             }
-            if error.hasPrefix("BUSYKEY") {
-                outcome.kept += 1
-            } else {
-                outcome.failures += 1
-                if outcome.reason.isEmpty { outcome.reason = error }
-            }
+            if error.hasPrefix("BUSYKEY") { outcome.kept += 1 } else { outcome.noteFailure(error) }
         }
     }
 }

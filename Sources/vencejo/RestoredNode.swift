@@ -7,6 +7,7 @@ import Logging
 import Node
 import Primitives
 import RESP
+import Rooms
 import SystemOpenSSL
 import Tokens
 import VencejoClient
@@ -45,6 +46,7 @@ struct RestoredNode: Sendable {
         _ key: BackupKey?,
         _ configuration: ClusterConfiguration,
         until: Timestamp?,
+        tables: (RoomName) -> Bool,
         in folder: String,
         _ body: (RestoredNode) async throws -> Result
     ) async throws -> Result {
@@ -59,7 +61,7 @@ struct RestoredNode: Sendable {
         let began = MonotonicClock.now()
         let restore = try NodeRestore(configuration: own, node: name, keepsRecords: false)
         for file in files { _ = try BackupVerifier.read(file, key, "restore") { try restore.take($0) } }
-        let report = try restore.finish(until: until)
+        let report = try restore.finish(until: until, tables: tables)
         let restored = MonotonicClock.now()
         LogThreshold.set(.error)
         let logger = Logger(label: name) { ThresholdLogHandler(label: $0, format: .text) }

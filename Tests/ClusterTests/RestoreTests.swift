@@ -1,8 +1,10 @@
+import ClusterConfiguration
 import Foundation
 import Glibc
 import Node
 import Primitives
 import RESP
+import Rooms
 import Testing
 import VencejoClient
 
@@ -174,6 +176,75 @@ extension RealProcesses {
                 await client.close()
                 #expect(try Self.files(work).isEmpty)
             }
+        }
+
+        @Test(
+            "after a map_clear by mistake, a keyed room gets its keys back, and newer ones stay",
+            .timeLimit(.minutes(5))
+        )
+        func keyedRoom() async throws {
+            let sections =
+                "[limits]\nhttp_body = \"16KiB\"\n[[namespace]]\nprefix = \"board\"\nkeyed = true\npublish_rate = 50\n"
+            var options = redisClients(keyPartitions: 1, sections: sections)
+            let environment = ["VENCEJO_AUTH_API_KEY": "backend"]
+            options.environment = environment
+            try await ProcessCluster.run(options) { cluster in
+                try await cluster.startAndAwaitReady()
+                try await cluster.awaitNewestLevel()
+                @discardableResult func call(_ method: String, _ body: String) async throws -> String {
+                    try await cluster.post(1, "/api/\(method)", body, headers: [("X-API-Key", "backend")]).text
+                }
+                func row(_ key: String) async throws -> String {
+                    try await call("map_read_state", #"{"channel":"board","key":"\#(key)"}"#)
+                }
+                let deepest = String(repeating: "[", count: 64) + String(repeating: "]", count: 64)
+                let special = [
+                    #"é\"x"#: #""data":{"z":1.10,"a":12345678901234567890123}"#, "bytes": #""b64data":"/wA=""#,
+                    "deep": #""data":\#(deepest)"#,
+                ]
+                let rows =
+                    (0..<600).map { #""key":"k\#($0)","data":\#($0)"# }
+                    + special.map { #""key":"\#($0)",\#($1),"tags":{"t":"1"}"# }
+                for row in rows.suffix(3) { try await call("map_publish", #"{"channel":"board",\#(row)}"#) }
+                for start in stride(from: 0, to: 600, by: 100) {
+                    let commands = rows[start..<(start + 100)].map { #"{"map_publish":{"channel":"board",\#($0)}}"# }
+                    try await call("batch", #"{"parallel":true,"commands":[\#(commands.joined(separator: ","))]}"#)
+                }
+                try await call("history_remove", #"{"channel":"board"}"#)
+                let file = cluster.directory + "/one.backup"
+                #expect(try await Self.run(cluster, ["backup", "--to", file]).exit == .code(0))
+
+                #expect(try await call("map_clear", #"{"channel":"board"}"#).contains(#""num_keys":603"#))
+                try await call("map_publish", #"{"channel":"board","key":"k7","data":"new"}"#)
+                let restore = ["restore", file, "--rooms", "board*", "--work", cluster.directory]
+                let keyless = try await Self.run(cluster, restore)
+                #expect(keyless.exit == .code(1) && keyless.text.contains("a valid key is needed"), "\(keyless)")
+                let back = try await Self.run(cluster, restore, environment)
+                #expect(back.exit == .code(0), "\(back)")
+                #expect(back.text.contains("602 keys of 1 keyed rooms are back, 1 are there"), "\(back)")
+                #expect(try await row("k7").contains(#""data":"new""#))
+                #expect(try await row("k599").contains(#""data":599"#))
+                for (key, value) in special {
+                    let text = try await row(key)
+                    #expect(text.contains(value) && text.contains(#""tags":{"t":"1"}"#), "\(text)")
+                }
+                let over = try await Self.run(cluster, restore + ["--replace", "--json"], environment)
+                let facts = try Self.report(over.text)
+                #expect(facts["table_keys_back"] as? Int == 603, "\(facts)")
+                #expect(try await row("k7").contains(#""data":7"#))
+            }
+        }
+
+        @Test("a key comes back with the time that it has left, and bytes that look like a text stay bytes")
+        func keyedRow() throws {
+            let message = MessageBody(payload: Array("hi".utf8)[...], isJSON: false, key: Array("k".utf8))
+            let row = Publication(offset: 1, timestamp: 1000, body: message.encoded()[...])
+            var table = KeyedTable()
+            table.apply(row, timeToLive: 500)
+            let restore = TableRestore(target: ClusterConfiguration(), replaces: true)
+            let command = try restore.command(for: row, of: table, in: RoomName("board"), 1200)
+            let expected = #"{"map_publish":{"channel":"board","key":"k","b64data":"aGk=","ttl_ms":300}}"#
+            #expect(String(decoding: command, as: UTF8.self) == expected)
         }
     }
 }

@@ -1,0 +1,122 @@
+import Admin
+import ClientProtocol
+import ClusterConfiguration
+import EventLoops
+import Primitives
+import Rooms
+
+/// Copies the keys of a backup's keyed rooms into the running cluster, through its HTTP API.
+///
+/// A room's history would not do: it only has the latest changes, which would undo newer ones and leave out older keys.
+struct TableRestore: Sendable {
+    /// Well below the 1,000 commands of a batch.
+    private static let together = 500
+    /// For so long, commands are repeated that all meet a rate limit or find no majority.
+    private static let patience = Interval.seconds(30)
+
+    let target: ClusterConfiguration
+    /// Keys that are there are overwritten.
+    let replaces: Bool
+
+    func run(_ tables: [(room: RoomName, table: KeyedTable)]) async throws -> KeyRestore.Outcome {
+        var outcome = KeyRestore.Outcome()
+        for (room, table) in tables {
+            var next: [UInt8]? = []
+            while let after = next {
+                let now = WallClock.now()
+                let page = table.page(after: after[...], limit: TableRestore.together, bytes: 1 << 20, at: now)
+                try await write(try page.publications.map { try command(for: $0, of: table, in: room, now) }, &outcome)
+                next = page.next
+            }
+        }
+        return outcome
+    }
+
+    func command(for row: Publication, of table: KeyedTable, in room: RoomName, _ now: Timestamp) throws
+        -> [UInt8]
+    {
+        let message = try MessageBody(decoding: row.body)
+        let key = (message.key ?? [])[...]
+        var json = Array(#"{"map_publish":{"channel":"#.utf8)
+        JSONWriter.append(text: room.bytes, to: &json)
+        json += #","key":"#.utf8
+        JSONWriter.append(text: key, to: &json)
+        if message.isJSON {
+            json += #","data":"#.utf8 + message.payload
+        } else {
+            json += #","b64data":""#.utf8 + Base64.standard.encode(Array(message.payload)) + #"""#.utf8
+        }
+        if !message.tags.isEmpty { json += #","tags":"#.utf8 + message.tags }
+        if let deadline = table.deadline(of: key) { json += #","ttl_ms":\#(deadline - now)"#.utf8 }
+        return json + (replaces ? "}}" : #","key_mode":"if_new"}}"#).utf8
+    }
+
+    private func write(_ commands: [[UInt8]], _ outcome: inout KeyRestore.Outcome) async throws {
+        var (waiting, progress) = (commands[...], MonotonicClock.now())
+        while !waiting.isEmpty {
+            var room = target.limits.httpBody - 32
+            let batch = waiting.prefix {
+                room -= $0.count + 1
+                return room >= 0
+            }
+            waiting = waiting.dropFirst(max(1, batch.count))
+            guard !batch.isEmpty else {
+                outcome.noteFailure("a key with its value is larger than limits.http_body")
+                continue
+            }
+            let replies = try await send(batch)
+            guard replies.count == batch.count else { throw BackupFailure("the HTTP API has not answered each key") }
+            var again: [[UInt8]] = []
+            for (command, reply) in zip(batch, replies) {
+                switch reply.error {
+                case nil where reply.result?.suppressed == true: outcome.kept += 1
+                case nil: outcome.copied += 1
+                case let error? where error.temporary != true: outcome.noteFailure(error.message)
+                case let error?:
+                    guard MonotonicClock.now() - progress < TableRestore.patience else {
+                        throw BackupFailure(error.message)
+                    }
+                    again.append(command)
+                }
+            }
+            if again.count < batch.count { progress = MonotonicClock.now() }
+            guard !again.isEmpty else { continue }
+            waiting = (again + waiting)[...]
+            try await Task.sleep(for: .milliseconds(200))
+        }
+    }
+
+    /// Returns the replies of the first node that takes requests.
+    private func send(_ commands: ArraySlice<[UInt8]>) async throws -> [TableReplies.Reply] {
+        let body = Array(#"{"parallel":true,"commands":["#.utf8) + commands.joined(separator: ",".utf8) + "]}".utf8
+        var failure = "the configuration has no nodes"
+        for node in target.nodes {
+            do {
+                let response = try await HTTPExchange.send(
+                    "POST",
+                    host: node.host,
+                    port: node.gatewayPort,
+                    path: "/api/batch",
+                    headers: target.auth.apiKey.isEmpty ? [] : [("X-API-Key", target.auth.apiKey.text)],
+                    body: body,
+                    timeout: .seconds(30),
+                    identity: target.needsTLS(node) ? TLSIdentity() : nil
+                )
+                let answer = try TableReplies(json: response.body)
+                guard let error = answer.error else { return answer.replies ?? [] }
+                throw BackupFailure(error.message)
+            } catch {
+                failure = "the HTTP API of \(node.id): \(error)"
+            }
+        }
+        throw BackupFailure(failure)
+    }
+
+}
+
+extension ClusterConfiguration {
+    /// Only the nodes write to their own rooms, and the connections that keys belonged to are gone.
+    func restoresTable(of room: String) -> Bool {
+        isKeyed(room) && !roomsOfNodes.contains(room) && namespace(for: room.utf8).clientKey != .clientID
+    }
+}
