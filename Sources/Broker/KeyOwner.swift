@@ -552,16 +552,22 @@ final class KeyOwner: Owner {
 
     private func reply(_ outcome: KeyOutcome, to read: Read) {
         var outcome = outcome
-        if case .relay(let node, let token) = read.asker, node != context.settings.node, !outcome.fitsFrame {
+        if case .relay(let node, let token) = read.asker, node != context.settings.node, goesInParts(outcome, read) {
             if keep(outcome, as: LongReplies.Name(relay: read.relay, isRead: true, number: token)) {
                 outcome = .unknown
-            } else {
+            } else if !outcome.fitsFrame {
                 let unit = read.unit.withUnsafeBytes { try? KeyUnit(decoding: $0) }
                 let text = "\(outcome.byteCount) bytes of replies are too many to pass between nodes at once"
                 outcome = .replied(KeyOwner.errors(unit?.items.count ?? 0, text))
             }
         }
         reply(outcome, to: read.asker)
+    }
+
+    private func goesInParts(_ outcome: KeyOutcome, _ read: Read) -> Bool {
+        guard outcome.byteCount > LongReplies.wholeReadBytes else { return false }
+        return !outcome.fitsFrame
+            || context.control.featureLevel >= 3 && read.unit.first == KeyUnit.Kind.commands.rawValue
     }
 
     private func reply(_ outcome: KeyOutcome, to asker: Read.Asker) {
@@ -582,11 +588,12 @@ final class KeyOwner: Owner {
         let unit = read.unit.withUnsafeBytes { try? KeyUnit(decoding: $0) }
         guard let tickets = unit?.tickets, tickets.count >= 2 else { return .unknown }
         let name = LongReplies.Name(relay: read.relay, isRead: tickets[0] == 1, number: tickets[1])
-        guard tickets.count == 3 else {
+        guard tickets.count >= 3 else {
             longReplies.remove(name)
             return .replied([])
         }
-        return longReplies.part(of: name, from: Int(clamping: tickets[2]), at: now).map { .replied($0) } ?? .unknown
+        let part = longReplies.part(of: name, from: Int(clamping: tickets[2]), isSized: tickets.count > 3, at: now)
+        return part.map { .replied($0) } ?? .unknown
     }
 
     /// Answers the requests that need the owner's Raft state rather than the keys. Never inlined: otherwise every read

@@ -149,7 +149,7 @@ final class KeyRelay: Relay {
         guard let (token, hub, _) = decide(sequence) else { return }
         if case .unknown = outcome, fetchesParts {
             let name = LongReplies.Name(relay: id, isRead: false, number: sequence)
-            return ask(.part(LongReplyParts(name), hub: hub, token))
+            return ask(.part(LongReplyParts(name, featureLevel: context.control.featureLevel), hub: hub, token))
         }
         context.answer(token, .success(outcome), to: hub)
     }
@@ -174,7 +174,7 @@ final class KeyRelay: Relay {
         requests.noteSent(token, at: now)
         switch question {
         case .read(let unit, _, _), .poll(let unit, _): sendToOwner(unit, token)
-        case .part(let parts, _, _): sendToOwner(KeyRelay.request(for: parts, from: parts.bytes.count), token)
+        case .part(let parts, _, _): sendToOwner(parts.request, token)
         }
     }
 
@@ -193,13 +193,13 @@ final class KeyRelay: Relay {
         switch (question, reply.status) {
         case (.read(let unit, let hub, let token), .ok(.unknown)) where fetchesParts:
             let name = LongReplies.Name(relay: id, isRead: true, number: reply.token)
-            ask(.part(LongReplyParts(name, read: unit), hub: hub, token))
+            ask(.part(LongReplyParts(name, read: unit, featureLevel: context.control.featureLevel), hub: hub, token))
         case (.read(_, let hub, let token), .ok(let outcome)): context.answer(token, .success(outcome), to: hub)
         case (.read(_, let hub, let token), _): context.answer(token, .failure(.busy), to: hub)
         case (.part(let parts, let hub, let token), .ok(.replied(let bytes))):
             guard parts.add(bytes) else { return ask(.part(parts, hub: hub, token)) }
             // Nobody waits for the answer.
-            sendToOwner(KeyRelay.request(for: parts, from: nil), reply.token)
+            sendToOwner(parts.release, reply.token)
             context.answer(token, .success(.replied(parts.bytes)), to: hub)
         case (.part(_, let hub, let token), _): context.answer(token, .success(.unknown), to: hub)
         case (.poll(_, let tickets), .ok(.replied(let bytes))): polled(tickets, bytes)
@@ -222,27 +222,20 @@ final class KeyRelay: Relay {
     /// True if an outcome that is unknown here may still be known to the owner.
     private var fetchesParts: Bool { context.control.featureLevel >= 2 && owner != context.settings.node }
 
-    /// Without an offset, the owner may forget the replies.
-    private static func request(for parts: LongReplyParts, from offset: Int?) -> ArraySlice<UInt8> {
-        var tickets = [parts.name.isRead ? 1 : 0, parts.name.number]
-        if let offset { tickets.append(UInt64(offset)) }
-        return KeyUnit(kind: .part, tickets: tickets).encoded()[...]
-    }
-
     // MARK: Clients that cache keys
 
     /// Notes whether clients of a hub cache keys. The hub is then told of all changes (`keysChanged`), and that every
     /// key may have changed whenever some changes may have been missed.
     func track(hub: Int, _ isOn: Bool) {
-        let wasTracking = isTracking
-        if isOn { trackingHubs |= 1 << UInt64(hub) } else { trackingHubs &= ~(1 << UInt64(hub)) }
-        if wasTracking != isTracking { tellOwnerOfTracking() }
+        changeTracking(\.trackingHubs, hub, isOn)
     }
 
     /// The same for a shard's mirrors.
-    func mirror(at shard: Int, _ isOn: Bool) {
+    func mirror(at shard: Int, _ isOn: Bool) { changeTracking(\.mirroringShards, shard, isOn) }
+
+    private func changeTracking(_ bits: ReferenceWritableKeyPath<KeyRelay, UInt64>, _ shard: Int, _ isOn: Bool) {
         let wasTracking = isTracking
-        if isOn { mirroringShards |= 1 << UInt64(shard) } else { mirroringShards &= ~(1 << UInt64(shard)) }
+        if isOn { self[keyPath: bits] |= 1 << UInt64(shard) } else { self[keyPath: bits] &= ~(1 << UInt64(shard)) }
         if wasTracking != isTracking { tellOwnerOfTracking() }
     }
 

@@ -1,8 +1,9 @@
+import Keys
 import PeerProtocol
 import Primitives
 
-/// Replies that are too long for one message to another node. The owner keeps them until that node's relay has fetched
-/// them in parts.
+/// Replies that are too long for one message to another node, or that would keep both nodes' loops busy for too long.
+/// The owner keeps them until that node's relay has fetched them in parts.
 struct LongReplies {
     /// A relay's read, or its unit in the log.
     struct Name: Hashable {
@@ -19,6 +20,11 @@ struct LongReplies {
 
     /// The length of each part but the last, which is shorter.
     static let partBytes = 8 << 20
+    /// The same for *sized* parts, which end with the length of all replies. Since feature level 3.
+    static let sizedPartBytes = 1 << 20
+    /// Longer replies to a read come in sized parts. Those to a write only do if they must, because they are lost with
+    /// their owner.
+    static let wholeReadBytes = 4 << 20
     static let byteLimit = 1 << 30
     /// Replies that nobody has asked for during this time are dropped. Their relay is gone.
     static let patience = Interval.seconds(10)
@@ -27,23 +33,28 @@ struct LongReplies {
     private var byteCount = 0
 
     /// Returns false if there is no room. A relay that repeats its read gets the first replies, because it may have
-    /// some parts of them already.
+    /// some parts of them already. Replies that could also be sent whole leave half of the room to those that cannot.
     mutating func keep(_ bytes: [UInt8], as name: Name, at now: Instant) -> Bool {
         if rows[name] != nil {
             rows[name]!.usedAt = now
             return true
         }
-        guard byteCount + bytes.count <= LongReplies.byteLimit else { return false }
+        let limit = bytes.count <= PeerFrame.repliesLimit ? LongReplies.byteLimit / 2 : LongReplies.byteLimit
+        guard byteCount + bytes.count <= limit else { return false }
         byteCount += bytes.count
         rows[name] = Row(bytes: bytes, usedAt: now)
         return true
     }
 
     /// Returns the part that begins at `offset`, or nil if the replies are not here.
-    mutating func part(of name: Name, from offset: Int, at now: Instant) -> [UInt8]? {
+    mutating func part(of name: Name, from offset: Int, isSized: Bool, at now: Instant) -> [UInt8]? {
         guard let bytes = rows[name]?.bytes, offset <= bytes.count else { return nil }
         rows[name]?.usedAt = now
-        return Array(bytes[offset...].prefix(LongReplies.partBytes))
+        guard isSized else { return Array(bytes[offset...].prefix(LongReplies.partBytes)) }
+        var part = ByteWriter(capacity: LongReplies.sizedPartBytes + 8)
+        part.writeRaw(bytes[offset...].prefix(LongReplies.sizedPartBytes))
+        part.write(UInt64(bytes.count))
+        return part.bytes
     }
 
     mutating func remove(_ name: Name) { byteCount -= rows.removeValue(forKey: name)?.bytes.count ?? 0 }
@@ -59,16 +70,34 @@ final class LongReplyParts {
     let name: LongReplies.Name
     /// The read, which another owner can repeat. Nil for a unit in the log, whose replies are lost with their owner.
     let read: ArraySlice<UInt8>?
+    private let isSized: Bool
     private(set) var bytes: [UInt8] = []
 
-    init(_ name: LongReplies.Name, read: ArraySlice<UInt8>? = nil) {
+    init(_ name: LongReplies.Name, read: ArraySlice<UInt8>? = nil, featureLevel: UInt16) {
         self.name = name
         self.read = read
+        isSized = featureLevel >= 3
+    }
+
+    /// The unit that asks for the next part.
+    var request: ArraySlice<UInt8> { unit([UInt64(bytes.count)] + (isSized ? [1] : [])) }
+    /// The unit that lets the owner forget the replies.
+    var release: ArraySlice<UInt8> { unit([]) }
+
+    private func unit(_ tickets: [UInt64]) -> ArraySlice<UInt8> {
+        KeyUnit(kind: .part, tickets: [name.isRead ? 1 : 0, name.number] + tickets).encoded()[...]
     }
 
     /// Returns true if this was the last part.
     func add(_ part: [UInt8]) -> Bool {
-        bytes += part
-        return part.count < LongReplies.partBytes
+        guard isSized else {
+            bytes += part
+            return part.count < LongReplies.partBytes
+        }
+        let total = part.suffix(8).reversed().reduce(0) { $0 << 8 | UInt64($1) }
+        // Otherwise, all parts so far would be copied again and again.
+        bytes.reserveCapacity(min(Int(clamping: total), LongReplies.byteLimit))
+        bytes += part.dropLast(8)
+        return bytes.count >= total || part.count <= 8
     }
 }

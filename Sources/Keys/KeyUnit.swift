@@ -35,7 +35,8 @@ package struct KeyUnit: Equatable, Sendable {
         case handOver = 8
         /// Asks the owner for a part of replies that are too long for one message between nodes. The tickets are 1 for
         /// a read or 0, the number of the read or of the unit in the log, and the offset of the part. Answered by the
-        /// bytes of the part. Without an offset, the owner may forget the replies. Since feature level 2.
+        /// bytes of the part. Without an offset, the owner may forget the replies. Since feature level 2. Since level
+        /// 3, a fourth ticket asks for a smaller part, followed by the length of all replies in 8 bytes, little-endian.
         case part = 9
     }
 

@@ -6,6 +6,9 @@ import RESP
 ///
 /// It knows only what passes through the node, so it costs nothing while no reply is large.
 struct BigKeys {
+    /// A reply, by the place of its command in the unit.
+    typealias Reply = (index: Int, bytes: Int, elements: Int)
+
     /// From which size on a reply is a sign of a big key. 0 turns a limit off.
     struct Limits: Sendable {
         var bytes = 1 << 20 { didSet { update() } }
@@ -60,17 +63,9 @@ struct BigKeys {
 }
 
 extension RESPEdge {
-    /// Notes the keys of those commands of a unit that have one key and a large reply.
-    func noteBigKeys(in unit: Unit, _ replies: [UInt8], database: Int, microseconds: UInt64) {
-        let large = replies.withUnsafeBytes { raw in
-            zip(unit.rows.indices, ReplyScanner.split(raw)).map { index, range in
-                (index: index, bytes: range.count, elements: ReplyScanner.elementCount(raw, at: range.lowerBound))
-            }
-        }
-        .filter {
-            table.rows[Int(unit.rows[$0.index])].hasOneKey
-                && settings.bigKeys.areReached(bytes: $0.bytes, elements: $0.elements)
-        }
+    /// Notes the keys of those commands of a unit that have one key, and one of these large replies.
+    func noteBigKeys(in unit: Unit, _ replies: [BigKeys.Reply], database: Int, microseconds: UInt64) {
+        let large = replies.filter { table.rows[Int(unit.rows[$0.index])].hasOneKey }
         guard !large.isEmpty else { return }
         let calls = unit.calls
         guard calls.count == unit.rows.count else { return assertionFailure("a unit of this node can be decoded") }

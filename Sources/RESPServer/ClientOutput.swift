@@ -28,7 +28,10 @@ struct ClientOutput {
     private var unread = (bytes: 0, since: Instant.zero)
     private var isGivenUp = false
 
-    mutating func append(_ more: [UInt8]) { bytes.append(contentsOf: more) }
+    mutating func append(_ more: [UInt8]) {
+        // To copy a reply of many megabytes would hold up the shard's other connections.
+        if bytes.isEmpty, more.count > 64 << 10 { bytes = more } else { bytes.append(contentsOf: more) }
+    }
 
     mutating func append(_ list: FrameList, of delivery: inout Delivery<PushFrame>) {
         delivery.append(list, to: &bytes)

@@ -32,9 +32,11 @@ extension CommandContext {
             }
         case "dbsize": reply.integer(replies.reduce(Int64(0)) { $0 &+ (ReplyScanner.integer($1) ?? 0) })
         case "keys":
-            let rows = replies.map { ($0, ReplyScanner.elements($0) ?? []) }
-            reply.array(rows.reduce(0) { $0 + $1.1.count })
-            for (bytes, ranges) in rows { for range in ranges { reply.raw(bytes[range]) } }
+            // Millions of keys are passed on without a look at each.
+            if replies.count == 1, reply.bytes.isEmpty { return reply.bytes = replies[0] }
+            reply.bytes.reserveCapacity(replies.reduce(32) { $0 + $1.count })
+            reply.array(replies.reduce(0) { $0 + $1.withUnsafeBytes { ReplyScanner.elementCount($0, at: 0) } })
+            for bytes in replies { reply.raw(bytes.drop { $0 != UInt8(ascii: "\n") }.dropFirst()) }
         case "randomkey":
             var generator = SystemRandomNumberGenerator()
             let found = replies.filter { $0.first == UInt8(ascii: "$") && $0.dropFirst().first != UInt8(ascii: "-") }

@@ -194,21 +194,23 @@ extension RESPConnection {
         let total = (shard.now - unit.started).nanoseconds / 1000
         let each = unit.rows.count == 1 ? total : total / UInt64(unit.rows.count)
         let shortest = shard.settings.bigKeys.shortest
-        var hasLongReply = false
+        var large: [BigKeys.Reply] = []
         replies.withUnsafeBytes { raw in
             var start = 0
             for (index, row) in unit.rows.enumerated() {
                 let end = index == unit.rows.count - 1 ? raw.count : ReplyScanner.end(raw, from: start) ?? raw.count
                 let reply = UnsafeRawBufferPointer(rebasing: raw[start..<end])
                 shard.metrics.count(Int(row), microseconds: each, reply: reply)
-                if reply.count >= shortest, !hasLongReply {
+                if reply.count >= shortest {
                     let elements = ReplyScanner.elementCount(reply, at: 0)
-                    hasLongReply = shard.settings.bigKeys.areReached(bytes: reply.count, elements: elements)
+                    if shard.settings.bigKeys.areReached(bytes: reply.count, elements: elements) {
+                        large.append((index, reply.count, elements))
+                    }
                 }
                 start = end
             }
         }
-        if hasLongReply { shard.noteBigKeys(in: unit, replies, database: client.database, microseconds: each) }
+        if !large.isEmpty { shard.noteBigKeys(in: unit, large, database: client.database, microseconds: each) }
         let threshold = shard.settings.slowerThan
         guard threshold >= 0, each >= UInt64(threshold), unit.ticket == 0 else { return }
         for call in unit.calls { noteSlow(each, RESPConnection.shortened(call)) }

@@ -202,10 +202,10 @@ struct KeyTests {
         #expect(replies("EXISTS key", isReadOnly: true) == [":0\r\n", ":0\r\n"])
     }
 
-    @Test("replies that no frame has room for come in parts, to reads and to writes")
-    func inParts() throws {
+    @Test("replies that no frame has room for come in parts, to reads and to writes", arguments: [UInt16(2), 3])
+    func inParts(level: UInt16) throws {
         let (cluster, clients) = try KeyTests.start()
-        cluster.tell([1: 2, 2: 2, 3: 2])
+        cluster.tell([1: level, 2: level, 3: level])
         cluster.run(milliseconds: 3000)
         let owner = try #require(cluster.keyOwner())
         let other = clients[owner % 3]
@@ -215,6 +215,18 @@ struct KeyTests {
             MiniClient.deliver(cluster, clients)
             return other.reply(asked).utf8.count
         }
+        // A program of level 2 would take a fourth ticket for the request to forget the replies.
+        var mostTickets = 0
+        cluster.isLost = { _, _, message in
+            if case .keyRead(let read) = message, read.unit.first == KeyUnit.Kind.part.rawValue {
+                mostTickets = max(
+                    mostTickets,
+                    read.unit.withUnsafeBytes { try? KeyUnit(decoding: $0) }?.tickets.count ?? 0
+                )
+            }
+            return false
+        }
+        defer { #expect(mostTickets == (level == 2 ? 3 : 4)) }
         // A multiple of a part's length, and another one.
         for count in [(40 << 20) - 13, 40_000_000] {
             #expect(bytes("SETRANGE key \(count - 1) x") == 11)
@@ -233,6 +245,25 @@ struct KeyTests {
         MiniClient.deliver(cluster, [other])
         #expect(other.reply(asked[0]).utf8.count == 40_000_013)
         #expect(other.reply(asked[1]) == "unknown")
+    }
+
+    @Test("a read's long replies come in small parts, between which other commands are answered")
+    func longRead() throws {
+        let (cluster, clients) = try KeyTests.start()
+        cluster.tell([1: 3, 2: 3, 3: 3])
+        cluster.run(milliseconds: 3000)
+        let other = clients[try #require(cluster.keyOwner()) % 3]
+        let value = (0..<600_000).map { "\(10_000_000 + $0)" }.joined()
+        for half in [value.prefix(2_400_000), value.dropFirst(2_400_000)] { _ = other.execute("APPEND key \(half)") }
+        cluster.run(milliseconds: 100)
+        let asked = ["GET key", "STRLEN key"].map { other.execute($0, isReadOnly: true) }
+        cluster.settle(times: 8)
+        MiniClient.deliver(cluster, clients)
+        #expect(other.reply(asked[0]).utf8.count == "no answer".utf8.count && other.reply(asked[1]) == ":4800000\r\n")
+        cluster.run(milliseconds: 50)
+        MiniClient.deliver(cluster, clients)
+        let isEqual = other.reply(asked[0]).utf8.elementsEqual("$4800000\r\n\(value)\r\n".utf8)
+        #expect(isEqual)
     }
 
     @Test("the categories of the settings rule the keys as soon as all members know them")
