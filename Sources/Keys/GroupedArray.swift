@@ -52,6 +52,13 @@ struct GroupedArray<Element: Sendable>: Sendable {
         }
     }
 
+    /// See `Array.address`.
+    @inline(__always)
+    func address(of index: Int) -> UnsafeRawPointer? {
+        guard index >= Self.size else { return first.address(of: index) }
+        return others.withUnsafeBufferPointer { $0[Self.group(index)].address(of: Self.place(index)) }
+    }
+
     /// Changes an element in place. The subscript would copy it, change the copy, and put that back.
     @inline(__always)
     mutating func change<R>(_ index: Int, _ body: (inout Element) -> R) -> R {
@@ -81,4 +88,16 @@ struct GroupedArray<Element: Sendable>: Sendable {
         defer { if Self.place(count) == 0 { others.removeLast() } }
         return others[others.count - 1].removeLast()
     }
+}
+
+extension Array {
+    /// Where an element is, or would be. It is only good for prefetching, and does not read the array's memory.
+    @inline(__always)
+    func address(of index: Int) -> UnsafeRawPointer? {
+        withUnsafeBufferPointer { $0.baseAddress.map { UnsafeRawPointer($0 + index) } }
+    }
+
+    /// The same for the count of the array's references. It lies before the elements, next to their number.
+    @inline(__always)
+    var addressOfHeader: UnsafeRawPointer? { address(of: 0).map { $0 - 24 } }
 }

@@ -55,7 +55,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
 
     func hash(_ key: UnsafeRawBufferPointer) -> UInt64 { Self.hash(key, seed) }
 
-    private static func hash(_ key: UnsafeRawBufferPointer, _ seed: UInt64) -> UInt64 {
+    static func hash(_ key: UnsafeRawBufferPointer, _ seed: UInt64) -> UInt64 {
         // FNV over words, with a strong final step. The seed is random, so that clients cannot choose keys that
         // collide.
         var state = seed ^ UInt64(truncatingIfNeeded: key.count) &* 0x9e37_79b9_7f4a_7c15
@@ -130,6 +130,12 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
     func next(_ slot: Int32, unless hash: UInt64) -> Int32 {
         self.hash(at: slot) == UInt32(truncatingIfNeeded: hash) ? slot : next(of: slot)
     }
+
+    @inline(__always)
+    func prefetchLink(_ slot: Int32) { if slot >= 0 { links.address(of: Int(slot))?.prefetch() } }
+
+    @inline(__always)
+    func prefetchChunk(_ slot: Int32) { chunks.address(of: Self.chunk(slot))?.prefetch() }
 
     /// Returns true if there is an entry at this place and it has this key.
     func holds(_ key: [UInt8], at slot: Int32) -> Bool {

@@ -85,11 +85,19 @@ package struct HashValue: ContainerValue {
                 return true
             }
         }
-        let known = table.withUnsafeBufferPointer { MemberTable.find(field, in: $0[0]) }
-        tableBytes += value.count + (known.map { -valueLength(at: $0) } ?? field.count)
-        let slot = known ?? table[0].insert(field, NoFacts())
-        table[0].setValue(value, at: slot)
-        return known == nil
+        let former = HashValue.set(field, value, in: &table[0])
+        tableBytes += value.count + (former.map { -$0 } ?? field.count)
+        return former == nil
+    }
+
+    /// Returns the length of the former value. Unlike `table[0]`, the parameter is not copied for each question.
+    @inline(never)
+    private static func set(_ field: [UInt8], _ value: [UInt8], in table: inout MemberTable) -> Int? {
+        let known = table.find(field)
+        var former: Int?
+        if let known { former = table.withValue(at: known) { $0.count } }
+        table.setValue(value, at: known ?? table.insert(field, NoFacts()))
+        return former
     }
 
     private mutating func append(_ field: BorrowedBytes, _ value: BorrowedBytes) {

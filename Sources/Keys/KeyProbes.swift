@@ -17,12 +17,13 @@ package struct KeyProbes {
         var hash: UInt64
         /// The entry that the lookup has reached; -1: the end of the chain.
         var slot: Int32 = -1
-        /// A number that depends on key and value. Nobody needs it, but computing it reads both.
-        var content = 0
+        /// The entry has the key's hash.
+        var isFound = false
     }
 
-    /// The database of the first key. Keys in other databases are left out.
+    /// The database of the first key, and the seed of its table. Keys in other databases are left out.
     fileprivate(set) var database = 0
+    fileprivate var seed: UInt64 = 0
     fileprivate(set) var rows: [Probe] = []
 
     package init() {}
@@ -49,7 +50,9 @@ extension KeyPartition {
                 let count = try reader.readCount(limit: KeyUnit.argumentsMax, "arguments")
                 for index in 0..<count {
                     let argument = try reader.readRaw(count: try reader.readCount(limit: .max, "argument"))
-                    if index == 1 { keyspace.note(database, argument, in: &probes) }
+                    guard index == 1, probes.rows.isEmpty ? begin(&probes, in: database) : probes.database == database
+                    else { continue }
+                    probes.rows.append(KeyProbes.Probe(hash: ObjectTable.hash(argument, probes.seed)))
                 }
             }
         } catch {}
@@ -59,32 +62,48 @@ extension KeyPartition {
     package func prefetch(_ probes: inout KeyProbes) {
         defer { probes.rows.removeAll(keepingCapacity: true) }
         // The waits of a single lookup have nothing to overlap with.
-        if probes.rows.count > 1 { keyspace.databases[probes.database].objects.touch(&probes.rows) }
+        if probes.rows.count > 1 { keyspace.databases[probes.database].objects.prefetch(&probes.rows) }
     }
-}
 
-extension Keyspace {
-    fileprivate func note(_ database: Int, _ key: UnsafeRawBufferPointer, in probes: inout KeyProbes) {
-        if probes.rows.isEmpty { probes.database = database }
-        guard probes.database == database, databases[database].objects.count >= KeyProbes.smallTable else { return }
-        probes.rows.append(KeyProbes.Probe(hash: databases[database].objects.hash(key)))
+    /// Returns false if the database is too small. Never inlined: to ask a table anything copies it first.
+    @inline(never)
+    private func begin(_ probes: inout KeyProbes, in database: Int) -> Bool {
+        let table = keyspace.databases[database].objects
+        (probes.database, probes.seed) = (database, table.seed)
+        return table.count >= KeyProbes.smallTable
     }
 }
 
 extension HashTable where Chunk == ObjectChunk {
-    /// Reads what lookups of these hashes will read, one step for all of them after the other. While a cache line is
-    /// loading, the processor continues with everything that does not depend on it. Therefore the steps for different
-    /// keys follow each other closely.
-    fileprivate func touch(_ rows: inout [KeyProbes.Probe]) {
-        for row in rows.indices { rows[row].slot = heads[bucket(rows[row].hash)] }
-        // A bucket has one entry on average, so two steps along its chain find most keys.
-        for _ in 0..<2 {
-            for row in rows.indices where rows[row].slot >= 0 {
-                rows[row].slot = next(rows[row].slot, unless: rows[row].hash)
+    /// Loads what lookups of these hashes will read. Each step asks for the memory of the next one, which has arrived
+    /// by the time that all other keys have taken the step, too.
+    fileprivate func prefetch(_ probes: inout [KeyProbes.Probe]) {
+        probes.withUnsafeMutableBufferPointer { rows in
+            for row in rows { heads.address(of: bucket(row.hash))?.prefetch() }
+            for row in rows.indices {
+                rows[row].slot = heads[bucket(rows[row].hash)]
+                prefetchLink(rows[row].slot)
             }
-        }
-        for row in rows.indices where rows[row].slot >= 0 {
-            rows[row].content = read(rows[row].slot) { chunk, index in chunk.touch(index) }
+            // A bucket has one entry on average, and few have more than four.
+            for _ in 0..<4 {
+                for row in rows.indices where rows[row].slot >= 0 && !rows[row].isFound {
+                    let next = next(rows[row].slot, unless: rows[row].hash)
+                    (rows[row].isFound, rows[row].slot) = (next == rows[row].slot, next)
+                    if rows[row].isFound { prefetchChunk(next) } else { prefetchLink(next) }
+                }
+            }
+            for row in rows where row.isFound {
+                let (rowsHeader, own, next, bytesHeader) = read(row.slot) { $0.addresses(ofRow: $1) }
+                rowsHeader?.prefetch()
+                own?.prefetch()
+                next?.prefetch()
+                bytesHeader?.prefetch()
+            }
+            for row in rows where row.isFound {
+                let (key, end) = read(row.slot) { $0.addresses(ofEntry: $1) }
+                key?.prefetch()
+                end?.prefetch()
+            }
         }
     }
 }

@@ -291,7 +291,7 @@ extension Keyspace {
     // MARK: Setting
 
     fileprivate mutating func set(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
-        let options = try StringOptions(call, from: 3, isSet: true)
+        let options = call.count == 3 ? StringOptions() : try StringOptions(call, from: 3, isSet: true)
         let database = call.database
         let key = call[1]
         let deadline = try options.deadline(now, "set")
@@ -535,6 +535,8 @@ private struct StringOptions {
     var keepsDeadline = false
     var clearsDeadline = false
     private var time: (text: [UInt8], unit: TimeUnit, isAbsolute: Bool)?
+
+    init() {}
 
     init(_ call: Call, from first: Int, isSet: Bool) throws(CommandError) {
         var index = first

@@ -238,10 +238,19 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
     func nextDeadline(at index: Int) -> Int64 { boxedValue(index)?.nextDeadline ?? 0 }
     func isSpent(at index: Int, _ now: Int64) -> Bool { boxedValue(index)?.isSpent(at: now) ?? false }
 
-    /// Reads the ends of a key and its value. Returns a number that depends on them.
-    func touch(_ index: Int) -> Int {
-        let (begin, end) = (Int(rows[index].begin), end(of: index))
-        return begin < end ? Int(bytes[begin]) + Int(bytes[end - 1]) : 0
+    // These only name what to prefetch. To do it here would copy the chunk, and count references to its arrays.
+    typealias Address = UnsafeRawPointer?
+
+    /// What `addresses(ofEntry:)` reads.
+    @inline(__always)
+    func addresses(ofRow index: Int) -> (Address, Address, Address, Address) {
+        (rows.addressOfHeader, rows.address(of: index), rows.address(of: index + 1), bytes.addressOfHeader)
+    }
+
+    /// The beginning of a key and the end of its value.
+    @inline(__always)
+    func addresses(ofEntry index: Int) -> (Address, Address) {
+        (bytes.address(of: Int(rows[index].begin)), bytes.address(of: end(of: index) - 1))
     }
 
     // MARK: Boxes

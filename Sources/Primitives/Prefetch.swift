@@ -7,3 +7,8 @@ extension UnsafeRawBufferPointer {
         for line in stride(from: 0, to: count, by: 64) { vencejo_prefetch(baseAddress + line) }
     }
 }
+
+extension UnsafeRawPointer {
+    /// The same for one byte. Any address is allowed.
+    package func prefetch() { vencejo_prefetch(self) }
+}
