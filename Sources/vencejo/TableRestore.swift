@@ -111,7 +111,6 @@ struct TableRestore: Sendable {
         }
         throw BackupFailure(failure)
     }
-
 }
 
 extension ClusterConfiguration {
