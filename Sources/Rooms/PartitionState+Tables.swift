@@ -32,7 +32,7 @@ extension PartitionState {
         let hasRows = tables.apply(publication, timeToLive: terms.timeToLive, in: slot)
         noteTable(in: slot, isEmpty: !hasRows)
         guard terms.timeToLive > 0, hasRows else { return }
-        let deadline = now + min(terms.timeToLive, .max - now)
+        let deadline = TableRow.deadline(now, timeToLive: terms.timeToLive)
         if deadline < keyExpiries.key(of: slot) ?? .max { keyExpiries.set(slot, to: deadline) }
     }
 

@@ -21,10 +21,10 @@ package struct RoomName: Hashable, Sendable, CustomStringConvertible {
 
     package var slot: UInt32 { bytes.withUnsafeBytes { HashSlot.slot(of: $0) } }
 
-    package static func == (a: RoomName, b: RoomName) -> Bool { b.bytes.withUnsafeBytes { a.isEqual(to: $0) } }
-
-    private func isEqual(to other: UnsafeRawBufferPointer) -> Bool {
-        bytes.withUnsafeBytes { $0.count == other.count && RoomName.isEqual($0, other) }
+    package static func == (a: RoomName, b: RoomName) -> Bool {
+        a.bytes.withUnsafeBytes { left in
+            b.bytes.withUnsafeBytes { right in left.count == right.count && isEqual(left, right) }
+        }
     }
 
     /// Compares eight bytes at a time, because names are looked up several times per message.

@@ -1,0 +1,45 @@
+/// A key of a table, in memory that somebody else keeps.
+struct TableKey {
+    let bytes: UnsafeRawBufferPointer
+
+    init(_ bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
+
+    /// Nil if the encoded body has no key.
+    init?(in body: UnsafeRawBufferPointer) {
+        guard let range = MessageBody.keyRange(in: body) else { return nil }
+        bytes = UnsafeRawBufferPointer(rebasing: body[range])
+    }
+
+    /// The first 16 bytes, filled up with zeros. Fences that differ are in the order of their keys.
+    var fence: UInt128 { UInt128(word(at: 0)) << 64 | UInt128(word(at: 8)) }
+
+    /// A hash of one byte. Keys that are chosen to collide only make a search look at each row of one block.
+    var tag: UInt8 {
+        var hash = UInt64(bytes.count)
+        for start in stride(from: 0, to: bytes.count, by: 8) {
+            hash = (hash ^ word(at: start)) &* 0x9e37_79b9_7f4a_7c15
+            hash ^= hash >> 32
+        }
+        return UInt8(truncatingIfNeeded: (hash &* 0x9e37_79b9_7f4a_7c15) >> 56)
+    }
+
+    /// Returns a negative number if this key is before the other one, and 0 if they are equal.
+    func compare(_ other: TableKey) -> Int {
+        for start in stride(from: 0, to: min(bytes.count, other.bytes.count), by: 8) {
+            let (own, theirs) = (word(at: start), other.word(at: start))
+            if own != theirs { return own < theirs ? -1 : 1 }
+        }
+        return bytes.count - other.bytes.count
+    }
+
+    /// Eight bytes from `start` on, filled up with zeros, as a number whose highest byte is the first.
+    @inline(__always)
+    private func word(at start: Int) -> UInt64 {
+        let left = bytes.count - start
+        if left >= 8 { return bytes.loadUnaligned(fromByteOffset: start, as: UInt64.self).bigEndian }
+        guard left > 0 else { return 0 }
+        let filling = UInt64(8 * (8 - left))
+        guard bytes.count >= 8 else { return bytes.reduce(0) { $0 << 8 | UInt64($1) } << filling }
+        return bytes.loadUnaligned(fromByteOffset: bytes.count - 8, as: UInt64.self).bigEndian << filling
+    }
+}
