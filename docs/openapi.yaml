@@ -1,5 +1,5 @@
 openapi: 3.1.0
-info: {title: Vencejo's HTTP API, version: 0.3.0, description: The API for backends. http-api.md explains it. An
+info: {title: Vencejo's HTTP API, version: 0.4.0, description: The API for backends. http-api.md explains it. An
     error may also come with status 200.}
 servers:
 - {url: 'http://localhost:8000'}

@@ -205,7 +205,7 @@ package struct BrokerSettings: Sendable {
     /// - 3: replicas that may lack something tell so when they vote, nodes report which copies are missing, the
     ///   cluster agrees on the settings that have to be the same everywhere, owners know who is in their rooms,
     ///   messages can be scheduled, and owners read by a lease.
-    package static let supportedFeatureLevel: UInt16 = 3
+    package static let supportedFeatureLevel: UInt16 = 4
 
     package enum KeyAck: Sendable {
         /// After a majority has it.
