@@ -10,24 +10,42 @@ package enum Access {
         _ room: RoomName,
         under rules: AccessRules
     ) -> PolicyRefusal? {
-        if identity.isBackend || identity.hasRight(to: action, in: room) { return nil }
-        if action == .presence { return decide(identity, .read, room, under: rules) }
+        if case .denied(let refusal) = explain(identity, action, room, under: rules) { refusal } else { nil }
+    }
+
+    /// The same decision, with the rule that makes it.
+    package static func explain(
+        _ identity: Identity,
+        _ action: Action,
+        _ room: RoomName,
+        under rules: AccessRules
+    ) -> AccessDecision {
+        if identity.isBackend { return .allowed(.backend) }
+        if identity.hasRight(to: action, in: room) { return .allowed(.token) }
+        if action == .presence { return explain(identity, .read, room, under: rules) }
+        if action == .shareCursor { return rules.decideSharing(identity) }
         if rules.knowsUsers {
             if let owners = room.owners {
                 let isOwner = !identity.user.isEmpty && owners.contains { $0.elementsEqual(identity.user) }
-                if !isOwner { return .personalRoom }
+                if !isOwner { return .denied(.personalRoom) }
             }
-            if room.isPrivate { return .privateRoom }
+            if room.isPrivate { return .denied(.privateRoom) }
         } else if action == .read, room.isPersonal, room != identity.personalRoom {
-            return .personalRoom
+            return .denied(.personalRoom)
         }
-        return rules.refusal(of: action, to: identity)
+        let decision = rules.decide(action, identity)
+        if case .denied(.notGranted) = decision, action == .read, room == identity.personalRoom {
+            return .allowed(.owner)
+        }
+        return decision
     }
 }
 
 /// What a namespace says of clients.
 package struct AccessRules: Equatable, Sendable {
     package static let anonymousRole = "anonymous"
+    /// Stands for every user in a list of roles, if access is denied by default.
+    package static let anyRole = "*"
 
     /// Clients have tokens that say who they are. Rooms whose names say so then belong to users:
     ///
@@ -35,9 +53,11 @@ package struct AccessRules: Equatable, Sendable {
     ///     dm#ann,bob      only ann and bob
     ///     $board          only clients whose token names the room
     fileprivate private(set) var knowsUsers = false
+    private var deniesByDefault = false
     private var subscribeRoles: [String] = []
     private var publishRoles: [String] = []
-    /// Decided once for all clients without a token.
+    private var sharedCursorRoles: [String] = []
+    /// Decided once for all guests.
     private var anonymousReadRefusal: PolicyRefusal?
     private var anonymousPublishRefusal: PolicyRefusal?
 
@@ -51,14 +71,18 @@ package struct AccessRules: Equatable, Sendable {
         return rules
     }
 
-    /// An empty list of roles is every client that is admitted.
+    /// An empty list of roles is every user, or nobody with `deniesByDefault`.
     package init(
         anonymousSubscribe: Bool,
         anonymousPublish: Bool,
         subscribeRoles: [String],
         publishRoles: [String],
-        knowsUsers: Bool = false
+        sharedCursorRoles: [String] = [],
+        knowsUsers: Bool = false,
+        deniesByDefault: Bool = false
     ) {
+        self.deniesByDefault = deniesByDefault
+        self.sharedCursorRoles = sharedCursorRoles
         self.knowsUsers = knowsUsers
         self.subscribeRoles = subscribeRoles
         self.publishRoles = publishRoles
@@ -75,13 +99,26 @@ package struct AccessRules: Equatable, Sendable {
         }
     }
 
-    fileprivate func refusal(of action: Action, to identity: Identity) -> PolicyRefusal? {
-        guard identity.isAuthenticated else {
-            return action == .read ? anonymousReadRefusal : anonymousPublishRefusal
-        }
+    fileprivate func decide(_ action: Action, _ identity: Identity) -> AccessDecision {
         let roles = action == .read ? subscribeRoles : publishRoles
-        if roles.isEmpty || roles.contains(where: identity.roles.contains) { return nil }
-        return action == .read ? .subscribeRole : .publishRole
+        if let grant = grant(by: roles, to: identity) { return .allowed(grant) }
+        let guestRefusal = action == .read ? anonymousReadRefusal : anonymousPublishRefusal
+        if identity.isGuest { return guestRefusal.map(AccessDecision.denied) ?? .allowed(.anonymous) }
+        guard roles.isEmpty else { return .denied(action == .read ? .subscribeRole : .publishRole) }
+        guard deniesByDefault else { return .allowed(.byDefault) }
+        return guestRefusal == nil ? .allowed(.anonymous) : .denied(.notGranted)
+    }
+
+    fileprivate func decideSharing(_ identity: Identity) -> AccessDecision {
+        if let grant = grant(by: sharedCursorRoles, to: identity) { return .allowed(grant) }
+        if identity.isGuest, sharedCursorRoles.contains(AccessRules.anonymousRole) { return .allowed(.role) }
+        return sharedCursorRoles.isEmpty && !deniesByDefault ? .allowed(.byDefault) : .denied(.sharedCursor)
+    }
+
+    private func grant(by roles: [String], to identity: Identity) -> AccessDecision.Grant? {
+        guard identity.isAuthenticated, !roles.isEmpty else { return nil }
+        if roles.contains(where: identity.roles.contains) { return .role }
+        return deniesByDefault && !identity.isGuest && roles.contains(AccessRules.anyRole) ? .anyUser : nil
     }
 }
 
@@ -92,7 +129,9 @@ extension RoomName {
     fileprivate var isPersonal: Bool { bytes.first == RoomName.ownerMark }
 
     /// The users after the last `#`, separated by commas. Nil if the room has no owners, such as `lang:c#`.
+    /// A personal room has one owner, whose name may contain both characters.
     fileprivate var owners: [ArraySlice<UInt8>]? {
+        if isPersonal, count > 1 { return [bytes.dropFirst()] }
         guard let mark = bytes.lastIndex(of: RoomName.ownerMark), mark + 1 < bytes.endIndex else { return nil }
         return bytes[(mark + 1)...].split(separator: UInt8(ascii: ","))
     }

@@ -57,8 +57,14 @@ package struct Identity: Equatable, Sendable {
     /// The room that only this user reads; nil for nobody in particular.
     package var personalRoom: RoomName? { user.isEmpty ? nil : RoomName([RoomName.ownerMark] + user) }
 
-    /// The roles for which there are limits. A client without a token has one, too.
-    package var limitedRoles: [String] { isAuthenticated ? roles : [AccessRules.anonymousRole] }
+    /// The client is no proven user: it has no token, or one without a subject. It may do what anonymous clients may,
+    /// and what the roles and rooms in its token add.
+    package var isGuest: Bool { !isAuthenticated || user.isEmpty }
+
+    /// The roles for which there are limits. A guest has one, too.
+    package var limitedRoles: [String] {
+        !isAuthenticated || isGuest && roles.isEmpty ? [AccessRules.anonymousRole] : roles
+    }
 
     /// Whether the token itself names the room.
     func hasRight(to action: Action, in room: RoomName) -> Bool {
@@ -73,6 +79,8 @@ package enum Action: Sendable {
     case publish
     /// Asking who is in the room. Whoever may read it may do this, too.
     case presence
+    /// Using a named cursor that other users can move, too. The client also needs the right to read.
+    case shareCursor
 }
 
 /// A right that a token gives in some rooms, whatever their namespaces say.

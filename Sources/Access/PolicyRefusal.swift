@@ -18,4 +18,8 @@ package enum PolicyRefusal: Int, CaseIterable, Sendable {
     case userRate
     /// Only clients whose token names the room may use it.
     case privateRoom
+    /// The namespace lists no roles, and `auth.default_access` is "deny".
+    case notGranted
+    /// `shared_cursor_roles` does not have the client's role.
+    case sharedCursor
 }

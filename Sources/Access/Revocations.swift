@@ -12,4 +12,9 @@ package struct Revocations: Equatable, Sendable {
         guard !times.isEmpty, let time = times[user] else { return false }
         return issued ?? 0 <= time
     }
+
+    /// Whether the user has been revoked, or revoked again, since the `former` state.
+    package func hasRevoked(_ user: [UInt8], since former: Revocations) -> Bool {
+        times[user].map { $0 != former.times[user] } ?? false
+    }
 }

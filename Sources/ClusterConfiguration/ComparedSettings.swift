@@ -8,14 +8,14 @@ extension ClusterConfiguration {
         "keys.sync", "keys.waiter_lease", "limits.ack_window", "limits.connections_per_user", "limits.history_page",
         "limits.http_body", "limits.max_size", "limits.publishes_per_user", "limits.room_name_bytes",
         "limits.rooms_per_connection", "log.sync", "resp.channel_prefix", "resp.max_bulk", "resp.sentinel_master",
-        "lifecycle.room", "lifecycle.stream",
+        "lifecycle.room", "lifecycle.stream", "auth.default_access",
     ]
 
     /// The same for namespaces. What else they have is agreed on.
     private static let comparedNamespaceKeys: Set<String> = [
         "publish_rate", "publish_burst", "subscribe_roles", "publish_roles", "anonymous_subscribe", "anonymous_publish",
         "max_message_size", "presence", "join_leave", "force_push_join_leave", "presence_data", "lifecycle", "report",
-        "keyed", "key_ttl", "max_keys", "client_key",
+        "keyed", "key_ttl", "max_keys", "client_key", "shared_cursor_roles",
     ]
 
     /// The values of these settings by name. They include secrets, so show nothing but digests of them.

@@ -83,6 +83,7 @@ extension ClusterConfiguration {
 
     /// `[auth]`: who may connect.
     package struct Auth: Sendable, Equatable {
+        package var defaultAccess = DefaultAccess.allow
         /// Allows namespaces to admit clients without a token even if the gateway does not only listen on loopback.
         package var allowAnonymousOnPublic = false
         /// Patterns for the `Origin` of web pages that may connect. Empty allows all.
@@ -113,6 +114,13 @@ extension ClusterConfiguration {
         package var webhookSecret = Secret("")
         /// How the server API reports errors.
         package var apiErrorMode = ErrorMode.transport
+
+        /// What applies where the configuration grants nothing explicitly.
+        package enum DefaultAccess: String, CaseIterable, Sendable {
+            case allow, deny
+        }
+
+        package var deniesByDefault: Bool { defaultAccess == .deny }
 
         /// Until when a client has to show its token.
         package enum Stage: String, CaseIterable, Sendable {
@@ -296,6 +304,12 @@ extension ClusterConfiguration.Auth {
     }
 
     static let settings: [Setting<Self>] = [
+        .choice(
+            "default_access",
+            \.defaultAccess,
+            "allow: every user may use a namespace that lists no roles. deny (recommended): nobody may, the default "
+                + "Redis user loses dangerous commands, and listeners beyond loopback need TLS."
+        ),
         .boolean(
             "allow_anonymous_on_public",
             \.allowAnonymousOnPublic,

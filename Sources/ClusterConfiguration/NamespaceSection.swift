@@ -21,10 +21,12 @@ extension ClusterConfiguration {
         package var publishRate = 0
         /// Maximum number of publications in a burst.
         package var publishBurst = 200
-        /// Roles that may subscribe. Empty allows all admitted clients.
+        /// Roles that may subscribe. If it is empty, `auth.default_access` decides.
         package var subscribeRoles: [String] = []
-        /// Roles that may publish. Empty allows all admitted clients.
+        /// Roles that may publish. If it is empty, `auth.default_access` decides.
         package var publishRoles: [String] = []
+        /// Roles that may use shared cursors.
+        package var sharedCursorRoles: [String] = []
         /// Whether clients without a token may subscribe.
         package var anonymousSubscribe = false
         /// Whether clients without a token may publish.
@@ -66,6 +68,9 @@ extension ClusterConfiguration {
             self.prefix = prefix
             prefixBytes = Array(prefix.utf8)
         }
+
+        /// How messages name the namespace.
+        package var keyPath: String { "namespace[prefix \(SettingText.quote(prefix))]" }
 
         /// Maximum payload of a publication in bytes.
         package func maxPublicationBytes(limits: Limits) -> Int {
@@ -209,10 +214,15 @@ extension ClusterConfiguration.Namespace {
         .list(
             "subscribe_roles",
             \.subscribeRoles,
-            "Roles that may subscribe and read history; empty: everyone who is admitted. A client without a token has "
+            "Roles that may subscribe and read history; empty: see auth.default_access. A client without a token has "
                 + "the role \"anonymous\"."
         ),
-        .list("publish_roles", \.publishRoles, "Roles that may publish; empty: everyone who is admitted."),
+        .list("publish_roles", \.publishRoles, "Roles that may publish; empty: see auth.default_access."),
+        .list(
+            "shared_cursor_roles",
+            \.sharedCursorRoles,
+            "Roles that may use a cursor together with other users; empty: see auth.default_access."
+        ),
         .boolean(
             "anonymous_subscribe",
             \.anonymousSubscribe,

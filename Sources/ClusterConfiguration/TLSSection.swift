@@ -10,6 +10,8 @@ extension ClusterConfiguration {
         package var clientCertificates = ClientCertificates.required
         /// Clients of other machines may not do without TLS.
         package var isRequired = false
+        /// A proxy or the network encrypts instead, so `auth.default_access = "deny"` does not insist on TLS.
+        package var allowsPlaintext = false
 
         /// Whether clients that use TLS have to show a certificate, if there are `clientAuthorities`.
         package enum ClientCertificates: String, CaseIterable, Sendable {
@@ -48,6 +50,12 @@ extension ClusterConfiguration.TLS {
             "required",
             \.isRequired,
             "Refuse clients of other machines that do not use TLS. Otherwise the same ports serve both."
+        ),
+        .boolean(
+            "allow_plaintext",
+            \.allowsPlaintext,
+            "With auth.default_access = \"deny\": start without tls.required and admin.tls, e.g. behind a proxy that "
+                + "terminates TLS."
         ),
     ]
 }

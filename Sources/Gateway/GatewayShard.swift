@@ -71,7 +71,8 @@ extension GatewayShard {
         get { edge.describesSenders }
         set { edge.describesSenders = newValue }
     }
-    package func use(_ revocations: Revocations) { edge.use(revocations) }
+    @discardableResult
+    package func use(_ revocations: Revocations) -> [[UInt8]: Timestamp] { edge.use(revocations) }
     package func use(_ authority: any ClientAuthority) { edge.authority = authority }
 
     /// Carries out the broker's directives for this shard's connections.

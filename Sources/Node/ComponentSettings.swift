@@ -187,6 +187,7 @@ extension GatewayConfiguration {
         namespaces = configuration.namespaces.map { GatewayNamespace($0, of: configuration) }
         audit = setup.roomAudit
         allowsAnonymous = configuration.namespaces.contains { $0.anonymousSubscribe || $0.anonymousPublish }
+        deniesByDefault = configuration.auth.deniesByDefault
         tokens = setup.tokens?.keys
         hasAuthority = !configuration.auth.connectURL.isEmpty
         userHeader = configuration.auth.userHeader.lowercased()
@@ -209,13 +210,14 @@ extension GatewayConfiguration {
 
 extension GatewayNamespace {
     /// The settings of a namespace that the client edge needs.
-    fileprivate init(_ namespace: ClusterConfiguration.Namespace, of configuration: ClusterConfiguration) {
+    init(_ namespace: ClusterConfiguration.Namespace, of configuration: ClusterConfiguration) {
         let profile = configuration.heartbeat(of: namespace)
         self.init(prefix: namespace.prefixBytes)
         anonymousSubscribe = namespace.anonymousSubscribe
         anonymousPublish = namespace.anonymousPublish
         subscribeRoles = namespace.subscribeRoles
         publishRoles = namespace.publishRoles
+        sharedCursorRoles = namespace.sharedCursorRoles
         publishRate = namespace.publishRate
         publishBurst = namespace.publishBurst
         maxMessageSize = namespace.maxPublicationBytes(limits: configuration.limits)

@@ -124,7 +124,11 @@ final class NodeRecords: @unchecked Sendable {
             return known != revocations
         }
         guard isNew else { return }
-        inboxes.post(.call { $0.gateway.use(revocations) })
+        inboxes.post(
+            .call { [self] runtime in
+                for (user, issued) in runtime.gateway.use(revocations) { extendRevocation(of: user, to: issued) }
+            }
+        )
     }
 
     /// Nil unless the cluster's rooms are still in Redis.
@@ -174,17 +178,44 @@ final class NodeRecords: @unchecked Sendable {
                 var rows = known.rows(NodeRecords.revoked)
                     .filter { $0.key != user && NodeRecords.times($0.value)?.until ?? 0 <= now }
                     .map { ClusterRecords.Change.Row(name: NodeRecords.revoked + $0.key, value: nil) }
-                var value: ByteWriter?
-                if let period {
-                    value = ByteWriter()
-                    value?.writeVarint(now)
-                    value?.writeVarint(now + period.milliseconds)
-                }
-                rows.append(ClusterRecords.Change.Row(name: NodeRecords.revoked + user, value: value?.bytes))
+                // An earlier revocation may have been extended beyond now. Nodes notice a new one by its time.
+                let since = max(now, (revocation(of: user)?.since ?? 0) + 1)
+                let value = period.map { NodeRecords.value(since: since, until: now + $0.milliseconds) }
+                rows.append(ClusterRecords.Change.Row(name: NodeRecords.revoked + user, value: value))
                 change(rows, revision: nil, by: runtime, done)
             },
             to: 0
         )
+    }
+
+    /// Makes a revocation cover a token that was in use before it, but has a later date. Called on any thread.
+    private func extendRevocation(of user: [UInt8], to issued: Timestamp) {
+        inboxes.post(
+            .call { [self] runtime in
+                guard let (since, until) = revocation(of: user), since < issued else { return }
+                let value = NodeRecords.value(since: issued, until: until + (issued - since))
+                let row = ClusterRecords.Change.Row(name: NodeRecords.revoked + user, value: value)
+                change([row], revision: known.revision, by: runtime) { [self] outcome in
+                    switch outcome {
+                    case .done: logger.warning("a revoked token is dated in the future: check its issuer's clock")
+                    case .outdated: extendRevocation(of: user, to: issued)
+                    case .failed(let reason): logger.error("a token dated in the future was not revoked: \(reason)")
+                    }
+                }
+            },
+            to: 0
+        )
+    }
+
+    private func revocation(of user: [UInt8]) -> (since: Timestamp, until: Timestamp)? {
+        known[NodeRecords.revoked + user].flatMap(NodeRecords.times)
+    }
+
+    private static func value(since: Timestamp, until: Timestamp) -> [UInt8] {
+        var writer = ByteWriter()
+        writer.writeVarint(since)
+        writer.writeVarint(until)
+        return writer.bytes
     }
 
     private static func times(_ value: [UInt8]) -> (since: Timestamp, until: Timestamp)? {

@@ -15,23 +15,33 @@ extension CentrifugoSession {
         }
         let room = RoomName(request.channel)
         let isKeyed = request.key != nil
+        var request = request
+        // Redis mode has no place for the sender beside the payload.
+        if !edge.namesSenders, edge.configuration.deniesByDefault, !request.isBinary {
+            request.data = PlainAttribution.correct(request.data, user: identity.user[...], room: room.bytes)
+        }
         if let refusal = publishRefusal(of: room, bytes: request.data.count, isKeyed: isKeyed) {
             return reply(id, refusal)
         }
         let token = RequestToken(session: self.id, command: UInt64(id) | (isCall ? CentrifugoSession.callMark : 0))
-        guard !isKeyed else { return publishKey(token, request, from: sender(in: room)) }
+        guard !isKeyed else { return publishKey(token, request, from: sender(of: request, in: room)) }
         edge.broker.publish(
             token,
             room: room,
-            body: request.encodedBody(from: sender(in: room)),
+            body: request.encodedBody(from: sender(of: request, in: room)),
             producer: request.producerStamp,
             idempotencyKey: request.idempotencyKey
         )
         asked()
     }
 
-    private func sender(in room: RoomName) -> MessageBody.Sender? {
-        guard edge.namesSenders, identity.isAuthenticated, !identity.user.isEmpty else { return nil }
+    private func sender(of request: PublishRequest, in room: RoomName) -> MessageBody.Sender? {
+        guard edge.namesSenders else { return nil }
+        guard !identity.isGuest else {
+            // Without a sender, the message would pass for a backend's, which may name any user.
+            let needsOne = edge.configuration.knowsUsers && PlainAttribution.isMessage(request.data)
+            return needsOne ? MessageBody.Sender(user: [], client: [], info: []) : nil
+        }
         var sender = MessageBody.Sender(user: identity.user[...], client: clientID[...], info: identity.info[...])
         if hasRoomInfo, edge.describesSenders, let membership = memberships.first(where: { $0.name == room }) {
             sender.roomInfo = membership.details.info[...]
@@ -43,6 +53,13 @@ extension CentrifugoSession {
     private func readRefusal(of room: RoomName) -> ClientError? {
         if memberships.contains(where: { $0.hasToken && $0.name == room }) { return nil }
         return edge.readRefusal(of: room, by: identity)
+    }
+
+    /// Returns why the client may not use a cursor. Guests have none of their own, so all of theirs are shared.
+    func refusal(of wanted: AcknowledgementRequest, in room: RoomName) -> ClientError? {
+        if wanted.cursor.contains(ConsumerName.separator) { return .badRequest }
+        guard !wanted.cursor.isEmpty, wanted.isShared || identity.isGuest else { return nil }
+        return edge.refusal(of: .shareCursor, in: room, by: identity)
     }
 
     func history(_ id: UInt32, _ request: HistoryRequest) {

@@ -24,6 +24,12 @@ extension CentrifugoSession {
                 expel(from: membership.name, .server)
             }
         }
+        for membership in memberships where !membership.cursor.isEmpty && (membership.sharesCursor || identity.isGuest)
+        {
+            if edge.refusal(of: .shareCursor, in: membership.name, by: identity) != nil {
+                expel(from: membership.name, .server)
+            }
+        }
         send {
             ReplyEncoder.appendRefresh(
                 id: id,

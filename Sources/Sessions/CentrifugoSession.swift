@@ -411,7 +411,7 @@ final class CentrifugoSession: ClientSession {
         if !request.unsupported.isEmpty {
             return reply(id, PublishRequest.refusal(of: request.unsupported.map(\.description)))
         }
-        if request.acknowledgement?.cursor.contains(ConsumerName.separator) == true { return reply(id, .badRequest) }
+        if let wanted = request.acknowledgement, let error = refusal(of: wanted, in: name) { return reply(id, error) }
         if request.map.kind == .clients || request.map.kind == .users { return followRoster(id, request) }
         var token: TokenClaims?
         if request.token.isEmpty {
@@ -455,7 +455,7 @@ final class CentrifugoSession: ClientSession {
         if !isServerSide { membership.map = request?.map.kind ?? .none }
         membership.rejectsUnrecovered = request?.rejectsUnrecovered == true || membership.map == .keys
         membership.wantsJoinLeave = request?.wantsJoinLeave == true
-        if let wanted = request?.acknowledgement {
+        if let wanted = request?.acknowledgement, !isServerSide || refusal(of: wanted, in: name) == nil {
             let most = edge.configuration.ackWindow
             let window = wanted.window == 0 ? most : min(wanted.window, most)
             options.ackWindow = window

@@ -96,7 +96,11 @@ package final class ClientEdge {
         var limits = ClientProtocolLimits()
         limits.channel = configuration.roomNameBytes
         protocolLimits = limits
-        namespaces = NamespaceIndex(configuration.namespaces, knowsUsers: configuration.knowsUsers)
+        namespaces = NamespaceIndex(
+            configuration.namespaces,
+            knowsUsers: configuration.knowsUsers,
+            deniesByDefault: configuration.deniesByDefault
+        )
         heartbeat = Heartbeat(pingInterval: configuration.pingInterval, pingTimeout: configuration.pingTimeout)
         now = loop.now
         wall = loop.wall
@@ -232,17 +236,24 @@ package final class ClientEdge {
         publishers[id.slot].flatMap { $0.session == id ? $0 : nil }
     }
 
-    /// Ends the sessions of users whose tokens are revoked, and refuses these tokens from here on.
-    package func use(_ revocations: Revocations) {
+    /// Ends all sessions of newly revoked users, whatever dates their tokens have, and refuses revoked tokens from here
+    /// on.
+    ///
+    /// - Returns: by user, the latest date of these sessions' tokens that is still in the future. Their issuer's clock
+    ///   is ahead, so the revocation has to be extended to cover them.
+    package func use(_ revocations: Revocations) -> [[UInt8]: Timestamp] {
+        let former = self.revocations
         self.revocations = revocations
         readClocks()
-        for session in sessions {
-            guard let session, session.identity.isAuthenticated,
-                revocations.cover(session.identity.user, since: session.identity.issued)
-            else { continue }
+        var postdated: [[UInt8]: Timestamp] = [:]
+        for case let session? in sessions where session.identity.isAuthenticated {
+            let user = session.identity.user
+            guard revocations.hasRevoked(user, since: former) else { continue }
+            if let issued = session.identity.issued, issued > postdated[user] ?? wall { postdated[user] = issued }
             session.close(.forceDisconnect)
         }
         finishInput()
+        return postdated
     }
 
     // MARK: Time

@@ -84,6 +84,8 @@ package struct GatewayConfiguration: Sendable {
     package var letterRooms: Set<RoomName> = []
     /// Whether clients without a token may connect.
     package var allowsAnonymous = true
+    /// Clients may only do what a namespace or their token grants, and never choose the name in their messages.
+    package var deniesByDefault = false
     /// Checks the tokens of clients. Nil: clients have none.
     package var tokens: (any TokenVerifier)?
     /// The field of a request, in lower case, in which a trusted proxy names the user. Empty: none.

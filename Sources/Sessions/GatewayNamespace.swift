@@ -1,3 +1,4 @@
+import Access
 import Primitives
 
 /// The part of a `[[namespace]]` that the client edge enforces. The broker handles its class, priority and retention.
@@ -13,6 +14,8 @@ package struct GatewayNamespace: Sendable, Equatable {
     package var subscribeRoles: [String] = []
     /// Roles that may publish. Empty allows every client.
     package var publishRoles: [String] = []
+    /// Roles that may use shared cursors. Empty allows every reader.
+    package var sharedCursorRoles: [String] = []
     /// Publications per second and connection. 0 means unlimited.
     package var publishRate = 0
     /// How many publications may come at once, at least 1.
@@ -36,6 +39,19 @@ package struct GatewayNamespace: Sendable, Equatable {
     package var countsDeliveries = false
 
     package init(prefix: [UInt8] = []) { self.prefix = prefix }
+
+    /// - Parameter deniesByDefault: empty lists of roles allow nobody instead.
+    package func accessRules(knowsUsers: Bool, deniesByDefault: Bool) -> AccessRules {
+        AccessRules(
+            anonymousSubscribe: anonymousSubscribe,
+            anonymousPublish: anonymousPublish,
+            subscribeRoles: subscribeRoles,
+            publishRoles: publishRoles,
+            sharedCursorRoles: sharedCursorRoles,
+            knowsUsers: knowsUsers,
+            deniesByDefault: deniesByDefault
+        )
+    }
 }
 
 /// The rules of keyed rooms.

@@ -20,14 +20,8 @@ struct NamespaceRules {
 
     init() {}
 
-    init(_ namespace: GatewayNamespace, knowsUsers: Bool) {
-        access = AccessRules(
-            anonymousSubscribe: namespace.anonymousSubscribe,
-            anonymousPublish: namespace.anonymousPublish,
-            subscribeRoles: namespace.subscribeRoles,
-            publishRoles: namespace.publishRoles,
-            knowsUsers: knowsUsers
-        )
+    init(_ namespace: GatewayNamespace, knowsUsers: Bool, deniesByDefault: Bool) {
+        access = namespace.accessRules(knowsUsers: knowsUsers, deniesByDefault: deniesByDefault)
         if namespace.maxMessageSize > 0 { maxMessageSize = namespace.maxMessageSize }
         if namespace.publishRate > 0 {
             rate = RateLimit(perSecond: namespace.publishRate, burst: namespace.publishBurst)
@@ -58,12 +52,14 @@ struct NamespaceIndex {
     let coalesceAny: Bool
 
     /// - Parameter knowsUsers: clients have tokens that say who they are.
-    init(_ namespaces: [GatewayNamespace], knowsUsers: Bool = false) {
+    init(_ namespaces: [GatewayNamespace], knowsUsers: Bool = false, deniesByDefault: Bool = false) {
         var sorted = namespaces.sorted { $0.prefix.count > $1.prefix.count }
         if sorted.last?.prefix.isEmpty != true { sorted.append(GatewayNamespace()) }
         prefixes = ContiguousArray(sorted.map(\.prefix))
         haveMembers = sorted.contains { $0.presence.hasMembers }
-        rules = ContiguousArray(sorted.map { NamespaceRules($0, knowsUsers: knowsUsers) })
+        rules = ContiguousArray(
+            sorted.map { NamespaceRules($0, knowsUsers: knowsUsers, deniesByDefault: deniesByDefault) }
+        )
         redeliveries = sorted.map(\.redelivery)
         tables = sorted.map(\.table)
         coalesceAny = tables.contains { $0?.coalesces == true }

@@ -94,7 +94,7 @@ final class PlainSession: ClientSession {
         guard target.count > 0 else { return refuse(.notAvailable, id) }
         // A client with a token cannot speak for others.
         var user = user
-        if identity.isAuthenticated {
+        if identity.isAuthenticated || edge.configuration.deniesByDefault {
             var name: [UInt8] = []
             JSONWriter.append(text: identity.user[...], to: &name)
             user = name[...]

@@ -105,8 +105,10 @@ struct EncodedPublication {
             time: publication.timestamp,
             id: id[...],
             tags: body.tags,
-            info: body.sender.map {
-                ClientInfo(user: $0.user, client: $0.client, connectionInfo: $0.info, channelInfo: $0.roomInfo)
+            info: body.sender.flatMap {
+                $0.user.isEmpty
+                    ? nil
+                    : ClientInfo(user: $0.user, client: $0.client, connectionInfo: $0.info, channelInfo: $0.roomInfo)
             },
             key: body.key,
             isRemoval: body.isRemoval
@@ -136,7 +138,10 @@ struct EncodedPublication {
 
     private func encoded(as form: PublicationForm) -> OutboundFrame {
         if form == .plain {
-            let body = EncodedPublication.decode(publication)
+            var body = EncodedPublication.decode(publication)
+            if let sender = body.sender, body.isJSON {
+                body.payload = PlainAttribution.correct(body.payload, user: sender.user, room: record.name)
+            }
             let payload = body.isJSON ? PayloadForm.json : PayloadForm.classifyOpaque(body.payload)
             return make(.text) { PlainEncoder.appendDelivery(body.payload, payload, to: &$0) }
         }

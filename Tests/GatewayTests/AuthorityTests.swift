@@ -154,10 +154,14 @@ struct AuthorityTests {
             client.say(#"{"id":1,"connect":{"token":"\#(token)"}}"#)
             return client
         }
-        let clients = try ["old", "undated", "new", "bob"].map(connect)
+        var clients = try ["old", "undated", "bob"].map(connect)
         for client in clients { #expect(client.text()?.contains("client") == true) }
-        await node.onLoop { _, edge in edge.use(Revocations([Array("ann".utf8): 2000])) }
+        await node.onLoop { _, edge in _ = edge.use(Revocations([Array("ann".utf8): 2000])) }
         #expect(clients[0].frame() == .close(3503) && clients[1].frame() == .close(3503))
+        clients.insert(try connect("new"), at: 2)
+        #expect(clients[2].text()?.contains("client") == true)
+        let more = Revocations([Array("ann".utf8): 2000, Array("carl".utf8): 4000])
+        await node.onLoop { _, edge in _ = edge.use(more) }
         for client in clients[2...] {
             client.say(#"{"id":2,"ping":{}}"#)
             #expect(client.text() != nil)
