@@ -131,6 +131,18 @@ import Testing
         #expect(sent(&writer).contains("h 30 2"))
     }
 
+    @Test("an import resumes in the database that the source selected last", arguments: [false, true])
+    func resumedDatabase(endsWithSelect: Bool) {
+        var writer = writer()
+        take(&writer, "INCR k", 10)
+        writer.append([CommandTests.words("INCR l")], database: 5)
+        writer.advance(to: CommandTests.position(20), database: 5, isInTransaction: false)
+        if endsWithSelect { writer.advance(to: CommandTests.position(30), database: 7, isInTransaction: false) }
+        writer.flush()
+        let mark = "vencejo:import h \(endsWithSelect ? "30 7" : "20 5") exact old:6379"
+        #expect(sent(&writer) == "MULTI SELECT 2 INCR k SELECT 5 INCR l SELECT 0 SET \(mark) EXEC")
+    }
+
     @Test("an error about a key that has just expired is none, because the source deletes it, too")
     func expiredKeys() throws {
         var writer = writer()
