@@ -55,7 +55,7 @@ extension RealProcesses {
         func twoRestored() async throws {
             try await ProcessCluster.run { cluster in
                 try await cluster.startAndAwaitReady()
-                let isAgreed = try await eventually(within: 30) { try await cluster.status(0).featureLevel == 3 }
+                let isAgreed = try await eventually(within: 30) { try await cluster.status(0).isAtNewestLevel }
                 #expect(isAgreed)
                 try await Self.publish(cluster, by: 0)
                 for index in 0...2 { await cluster.stop(index) }
@@ -85,7 +85,7 @@ extension RealProcesses {
         func allRestored() async throws {
             try await ProcessCluster.run { cluster in
                 try await cluster.startAndAwaitReady()
-                #expect(try await eventually(within: 30) { try await cluster.status(0).featureLevel == 3 })
+                #expect(try await eventually(within: 30) { try await cluster.status(0).isAtNewestLevel })
                 var first: [String: RoomPosition] = [:]
                 // Taken while the nodes run, one after the other.
                 for index in [1, 2, 0] {

@@ -15,7 +15,7 @@ extension RealProcesses {
         func otherClass() async throws {
             try await ProcessCluster.run { cluster in
                 try await cluster.startAndAwaitReady()
-                #expect(try await eventually(within: 30) { try await cluster.status(0).featureLevel == 3 })
+                #expect(try await eventually(within: 30) { try await cluster.status(0).isAtNewestLevel })
                 let text = try String(contentsOfFile: cluster.configurationPath, encoding: .utf8)
                 let old = text.replacingOccurrences(of: #"class = "guaranteed""#, with: #"class = "best_effort""#)
                 #expect(old != text)

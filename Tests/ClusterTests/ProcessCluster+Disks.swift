@@ -1,4 +1,5 @@
 import Admin
+import Broker
 import Foundation
 import LogFormat
 import Primitives
@@ -59,11 +60,11 @@ extension ProcessCluster {
     /// Waits until the others have saved how far each node is.
     func awaitMarks() async throws { try await Task.sleep(for: .milliseconds(1700)) }
 
-    /// Starts all nodes, and waits until they have agreed on feature level 3 and saved that.
+    /// Starts all nodes, and waits until they have agreed on the newest feature level and saved that.
     func startAtLevel3() async throws {
         try await startAndAwaitReady()
         for index in nodes.indices {
-            #expect(try await eventually(within: 30) { try await self.status(index).featureLevel == 3 })
+            #expect(try await eventually(within: 30) { try await self.status(index).isAtNewestLevel })
         }
     }
 
@@ -84,4 +85,9 @@ extension ProcessCluster {
         #expect(await self.kill(index) == .code(1))
         return log(index).last { $0.contains("does not start") } ?? ""
     }
+}
+
+extension StatusReport {
+    /// The cluster uses everything that this program supports.
+    var isAtNewestLevel: Bool { featureLevel == Int(BrokerSettings.supportedFeatureLevel) }
 }

@@ -179,7 +179,7 @@ extension RealProcesses {
                 #expect(try await cluster.status(0).featureLevel == level)
                 try await Self.roll(cluster, to: previous, counting: &count)
                 try await Self.roll(cluster, to: nil, counting: &count)
-                let isRaised = try await eventually(within: 30) { try await cluster.status(0).featureLevel == 3 }
+                let isRaised = try await eventually(within: 30) { try await cluster.status(0).isAtNewestLevel }
                 #expect(isRaised)
                 try await Task.sleep(for: .seconds(2))
                 let report = try await load.finish()
