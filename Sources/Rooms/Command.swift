@@ -130,6 +130,8 @@ package struct CommandBatchWriter {
         // Since feature level 3.
         case release = 9
         case change = 10
+        // Since feature level 4.
+        case expire = 12
     }
 
     package init(timestamp: Timestamp) {
@@ -238,5 +240,13 @@ package struct CommandBatchWriter {
     package mutating func housekeeping() {
         count += 1
         writer.write(Tag.housekeeping.rawValue)
+    }
+
+    /// Like `housekeeping`, but only for the rooms in these slots, so that the work of one entry is bounded.
+    package mutating func expire(slots: [Int]) {
+        count += 1
+        writer.write(Tag.expire.rawValue)
+        writer.writeVarint(UInt64(slots.count))
+        for slot in slots { writer.writeVarint(UInt64(slot)) }
     }
 }

@@ -76,6 +76,8 @@ struct CommandReader {
                 _ = try reader.read(UInt64.self)
                 _ = try NamespaceTable(from: &reader)
             case .housekeeping: break
+            case .expire:
+                for _ in 0..<(try reader.readCount(limit: reader.remaining, "rooms")) { _ = try reader.readVarint() }
             case .recover: _ = try reader.read(UInt64.self)
             case .adopt: _ = try reader.readByte()
             case .end:

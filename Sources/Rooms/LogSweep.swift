@@ -29,6 +29,10 @@ package struct LogSweep: Sendable {
     private var found: [RoomName: Found] = [:]
     /// Approximate size of the retained messages found so far.
     package private(set) var bytes = 0
+    /// The publishes and runs that were looked at so far.
+    package private(set) var visits = 0
+    /// About how many rooms the command of `write` will name.
+    package var roomCount: Int { max(counts.count, found.count) }
 
     /// Returns nil if no room needs the log. Messages that have expired at `time` are not collected.
     package init?(_ state: PartitionState, at time: Timestamp) {
@@ -58,6 +62,7 @@ package struct LogSweep: Sendable {
                     return .success(())
                 }
                 while let message = try reader.next() {
+                    visits += 1
                     switch message {
                     case .publish(let ordinal, let command): take(command, entry.index, ordinal, state)
                     case .run(let ordinal, let name, let run): take(run, of: name, entry.index, ordinal, state)

@@ -85,6 +85,7 @@ package struct NamespaceTable: Equatable, Sendable {
     /// Longest prefix first. The last one has the empty prefix and is the default.
     package let policies: [NamespacePolicy]
     package let limits: RoomLimits
+    private let index: PrefixIndex
 
     package init(_ policies: [NamespacePolicy], limits: RoomLimits = RoomLimits()) {
         self.limits = limits
@@ -94,22 +95,15 @@ package struct NamespaceTable: Equatable, Sendable {
         }
         if sorted.last?.prefix.isEmpty != true { sorted.append(NamespacePolicy()) }
         self.policies = sorted
+        index = PrefixIndex(sorted.map(\.prefix))
     }
 
-    package func policy(for room: RoomName) -> NamespacePolicy {
-        for policy in policies where room.bytes.starts(with: policy.prefix) { return policy }
-        return NamespacePolicy()
-    }
+    package func policy(for room: RoomName) -> NamespacePolicy { policies[row(of: room)] }
 
     /// Same as `policy(for:).deliveryClass`, but does not copy the policy.
-    package func deliveryClass(of room: RoomName) -> DeliveryClass {
-        room.bytes.withUnsafeBytes { name in
-            for index in policies.indices where name.starts(with: policies[index].prefix) {
-                return policies[index].deliveryClass
-            }
-            return NamespacePolicy().deliveryClass
-        }
-    }
+    package func deliveryClass(of room: RoomName) -> DeliveryClass { policies[row(of: room)].deliveryClass }
+
+    private func row(of room: RoomName) -> Int { index.longestMatch(of: room.bytes) ?? policies.count - 1 }
 
     package func encode(into writer: inout ByteWriter) {
         writer.writeVarint(UInt64(policies.count))

@@ -18,6 +18,33 @@ extension PartitionState {
     /// stay silent.
     package func isHousekeepingDue(at time: Timestamp) -> Bool { isExpiryDue(at: time) || relays.isRemembering }
 
+    /// Returns the slots of rooms in which something has expired at `time`, until `limit` units of work are reached.
+    package func expiredSlots(at time: Timestamp, limit: Int) -> (slots: [Int], units: Int) {
+        var (slots, units): ([Int], Int) = ([], 0)
+        for slot in expiries.slots(upTo: time, limit: limit) where units < limit {
+            slots.append(slot)
+            units += 1 + rooms[slot].producers.count / 16
+        }
+        return (slots, units)
+    }
+
+    /// The owner names the rooms, because the order of `expiries` may differ between replicas.
+    mutating func applyExpire(_ reader: inout ByteReader) throws(DecodeError) {
+        for _ in 0..<(try reader.readCount(limit: reader.remaining, "rooms")) {
+            let slot = try reader.readVarint()
+            guard slot < rooms.count else { throw .malformed("slot of a room") }
+            // The room may have ended in the meantime.
+            if rooms[Int(slot)].epoch != 0 { expire(Int(slot)) }
+        }
+        finishExpiry()
+    }
+
+    /// Approximate size of all entries so far that no room needs any more.
+    package var bytesBelowFloor: Int {
+        let floor = logFloor
+        return Int(clamping: milestones.prefix { $0.index <= floor }.last?.written ?? 0)
+    }
+
     /// Whether less than a quarter of the maximum number of rooms is free.
     package var isCrowded: Bool { roomCount >= roomLimit - roomLimit / 4 }
 

@@ -7,7 +7,7 @@ import Primitives
 /// there. Whether that becomes a publication is decided when it is applied: the message may have been cancelled or
 /// replaced meanwhile, or a former owner may have released it already.
 extension PartitionState {
-    /// How long a message waits if its room cannot be created, because the partition has too many.
+    /// How long a message waits if the partition's last place for a room was taken while its release was under way.
     private static let postponement: UInt64 = 1000
 
     mutating func applyOrder(
@@ -79,8 +79,46 @@ extension PartitionState {
 
     package var scheduledCount: Int { schedule.count }
 
-    /// When the next scheduled message is due, without those that `takeRelease` has returned.
+    /// The size of the scheduled messages in memory.
+    package var scheduledBytes: Int { schedule.bytes }
+    /// The messages that are due, but wait because the partition cannot take another room.
+    package var blockedCount: Int { schedule.blockedCount }
+
     package var nextRelease: Timestamp? { schedule.nextDue }
+    package func isReleaseDue(at time: Timestamp) -> Bool {
+        schedule.nextDue ?? .max <= time || schedule.blockedCount > 0 && roomCount < roomLimit
+    }
+
+    /// Returns releases of due messages, until `limit` units of work are reached. Those of the last call should be
+    /// applied by now. A message for which no room can be created waits for one without any entry in the log.
+    ///
+    /// - Parameter cost: is given each release and its message's time, and returns its units besides the first.
+    package mutating func takeReleases(
+        at time: Timestamp,
+        limit: Int,
+        cost: (Release, Timestamp) -> Int
+    ) -> (releases: [Release], units: Int) {
+        var (releases, units): ([Release], Int) = ([], 0)
+        var newRooms: Set<RoomName> = []
+        while units < limit {
+            let hasSpace = roomCount + newRooms.count < roomLimit
+            if hasSpace { schedule.unblockFirst() }
+            guard let room = schedule.dueRoom(at: time), let due = schedule.nextDue else { break }
+            units += 1
+            if roomIndex[room] == nil, !newRooms.contains(room) {
+                guard hasSpace else {
+                    schedule.blockFirst()
+                    continue
+                }
+                newRooms.insert(room)
+                schedule.unblock(room)
+            }
+            guard let release = takeRelease(at: time) else { break }
+            releases.append(release)
+            units += cost(release, due)
+        }
+        return (releases, units)
+    }
 
     /// Returns the command that publishes the first scheduled message that is due at `time`. That it was taken is the
     /// owner's own note, and not part of the replicated state.

@@ -85,6 +85,8 @@ package struct PartitionState: Sendable {
     package internal(set) var retainedBytes = 0
     /// Approximate size of all messages that were dropped since this value was created.
     package internal(set) var forgottenBytes = 0
+    /// How often entries have looked at a room without publishing to it. It tells the cost of short commands.
+    package private(set) var roomVisits = 0
 
     struct Rejected: Equatable, Sendable {
         var index: LogIndex
@@ -204,13 +206,16 @@ package struct PartitionState: Sendable {
                 if epochSeed == 0 { epochSeed = seed }
                 let table = try NamespaceTable(from: &reader)
                 namespaces = table
+                roomVisits += rooms.count
                 for slot in rooms.indices where rooms[slot].epoch != 0 {
                     rooms[slot].policy = table.policy(for: rooms[slot].name)
                     // The next housekeeping removes what the new rules no longer retain.
                     expiries.set(slot, to: 0)
                 }
             case .housekeeping:
-                expire()
+                while let due = expiries.first, due.key <= now { expire(due.slot) }
+                finishExpiry()
+            case .expire: try applyExpire(&reader)
             case .recover:
                 beginEpochs(try reader.read(UInt64.self))
             case .adopt:
@@ -342,6 +347,7 @@ package struct PartitionState: Sendable {
             rooms.append(room)
         }
         roomIndex[owned] = slot
+        schedule.unblock(owned)
         vacancies.set(slot, to: now)
         return slot
     }
@@ -397,14 +403,14 @@ package struct PartitionState: Sendable {
         }
     }
 
-    private mutating func expire() {
-        while let due = expiries.first, due.key <= now { expire(due.slot) }
+    mutating func finishExpiry() {
         relays.expire(now: now)
         dropBelowFloor()
     }
 
     /// Removes everything in one room that has expired.
     mutating func expire(_ slot: Int) {
+        roomVisits += 1
         let before = rooms[slot].marks.first
         let retained = rooms[slot].retainedBytes
         rooms[slot].trim(now: now)

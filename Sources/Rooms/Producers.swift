@@ -108,6 +108,8 @@ struct ProducerTable: Sendable {
     private var keys: [ArraySlice<UInt8>: UInt64] = [:]
     private var keyOrder: Deque<Key> = []
 
+    /// The number of producers and keys.
+    var count: Int { order.count + keyOrder.count }
     var isEmpty: Bool { order.isEmpty && keyOrder.isEmpty }
 
     func knows(_ key: ArraySlice<UInt8>) -> Bool { keys[key] != nil }

@@ -26,10 +26,13 @@ package struct Schedule: Sendable {
     private var slots: [RoomName: [[UInt8]: Int]] = [:]
     /// By time. An owner takes messages out when it proposes to publish them.
     private var queue = SlotQueue()
+    /// The messages that an owner has found due while their rooms could not be created. They are not in `queue`.
+    private var blocked = SlotQueue()
     private var lastSerial: UInt64 = 0
-    private var bytes = 0
+    private(set) var bytes = 0
 
     var count: Int { rows.count - freeSlots.count }
+    var blockedCount: Int { blocked.count }
     var isUnused: Bool { lastSerial == 0 }
     /// The time of the first message that is not taken.
     var nextDue: Timestamp? { queue.first?.key }
@@ -64,9 +67,10 @@ package struct Schedule: Sendable {
         guard let slot = slots[room]?.removeValue(forKey: id), let row = rows[slot].take() else { return nil }
         if slots[room]?.isEmpty == true { slots[room] = nil }
         queue.remove(slot)
+        blocked.remove(slot)
         freeSlots.append(slot)
         bytes -= row.weight
-        if count == 0 { (rows, freeSlots, slots, queue) = ([], [], [:], SlotQueue()) }
+        if count == 0 { (rows, freeSlots, slots, queue, blocked) = ([], [], [:], SlotQueue(), SlotQueue()) }
         return row.message
     }
 
@@ -79,8 +83,34 @@ package struct Schedule: Sendable {
         return rows[first.slot]
     }
 
-    /// Makes the messages that were taken due again.
+    /// The room of the message that `takeDue` would return.
+    func dueRoom(at time: Timestamp) -> RoomName? { queue.first.flatMap { $0.key <= time ? rows[$0.slot]?.room : nil } }
+
+    /// Sets the first message aside until it is unblocked.
+    mutating func blockFirst() {
+        guard let (slot, due) = queue.first, let row = rows[slot] else { return }
+        queue.remove(slot)
+        blocked.set(slot, to: due, rank: UInt32(truncatingIfNeeded: row.serial))
+    }
+
+    /// Unblocks the room of the first blocked message, unless another message comes before that one.
+    mutating func unblockFirst() {
+        guard let row = blocked.first.flatMap({ rows[$0.slot] }) else { return }
+        if let other = queue.first.flatMap({ rows[$0.slot] }), other.place < row.place { return }
+        unblock(row.room)
+    }
+
+    mutating func unblock(_ room: RoomName) {
+        guard blocked.count > 0, let all = slots[room] else { return }
+        for slot in all.values where blocked.key(of: slot) != nil {
+            blocked.remove(slot)
+            if let row = rows[slot] { enqueue(row, slot) }
+        }
+    }
+
+    /// Makes the messages that were taken or blocked due again.
     mutating func putBack() {
+        blocked = SlotQueue()
         guard queue.count < count else { return }
         for slot in rows.indices where queue.key(of: slot) == nil {
             if let row = rows[slot] { enqueue(row, slot) }

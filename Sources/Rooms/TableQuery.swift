@@ -1,7 +1,7 @@
 import Primitives
 
 /// Asks a room's owner for a page of the room's table. Since feature level 3.
-package struct TableQuery: Equatable, Sendable {
+package struct TableQuery: Hashable, Sendable {
     /// The most rows and bytes of one page.
     package static let limitMax = 1000
     package static let bytesMax = 512 << 10

@@ -1,0 +1,56 @@
+/// Finds the longest of many prefixes that a name begins with. It is a trie, so the cost of a lookup follows the length
+/// of the match and not the number of prefixes.
+package struct PrefixIndex: Equatable, Sendable {
+    private struct Node: Equatable {
+        /// The byte that leads here from the parent.
+        var byte: UInt8
+        /// The position of the prefix that ends here, or -1.
+        var match: Int32 = -1
+        /// Children are neighbours in `nodes`, sorted by their bytes.
+        var children: Range<Int32> = 0..<0
+    }
+
+    private var nodes = [Node(byte: 0)]
+
+    /// Of equal prefixes, the first one counts.
+    package init(_ prefixes: [[UInt8]]) {
+        let sorted = prefixes.indices.sorted { prefixes[$0].lexicographicallyPrecedes(prefixes[$1]) }
+        var open = [(node: 0, depth: 0, positions: sorted[...])]
+        while let (node, depth, positions) = open.popLast() {
+            let ending = positions.prefix { prefixes[$0].count == depth }
+            nodes[node].match = Int32(ending.min() ?? -1)
+            var rest = positions.dropFirst(ending.count)
+            let firstChild = Int32(nodes.count)
+            while let byte = rest.first.map({ prefixes[$0][depth] }) {
+                let branch = rest.prefix { prefixes[$0][depth] == byte }
+                open.append((nodes.count, depth + 1, branch))
+                nodes.append(Node(byte: byte))
+                rest = rest.dropFirst(branch.count)
+            }
+            nodes[node].children = firstChild..<Int32(nodes.count)
+        }
+    }
+
+    /// Returns the position of the longest matching prefix in the list that the index was made from.
+    package func longestMatch(of name: ArraySlice<UInt8>) -> Int? {
+        var node = nodes[0]
+        var match = node.match
+        for byte in name {
+            guard let next = child(of: node, byte) else { break }
+            node = next
+            if node.match >= 0 { match = node.match }
+        }
+        return match < 0 ? nil : Int(match)
+    }
+
+    private func child(of parent: Node, _ byte: UInt8) -> Node? {
+        var (low, high) = (Int(parent.children.lowerBound), Int(parent.children.upperBound))
+        while low < high {
+            let middle = (low + high) / 2
+            let node = nodes[middle]
+            if node.byte == byte { return node }
+            if node.byte < byte { low = middle + 1 } else { high = middle }
+        }
+        return nil
+    }
+}
