@@ -5,7 +5,7 @@ import Primitives
 ///     magic "VNCJBAK1"
 ///     piece: kind u8 | length u32 | number u32 | crc u32, body
 ///
-///     header                        the cut, and the backup that this one continues
+///     header                        the cluster, the cut, and the backup that this one continues
 ///     group, file, data, data, …    for each group, its files in pieces of up to 1 MiB
 ///     manifest                      all files with their sizes and SHA-256
 ///
@@ -34,12 +34,36 @@ package struct BackupHeader: Equatable, Sendable {
     /// The version of the program that made it.
     package var program: String
     package var cut: ClusterCut
+    /// Nil in backups of version 0.3.0, as is `sinceTime`.
+    package var clusterID: String?
+    /// The time of the backup that this one continues.
+    package var sinceTime: Timestamp?
 
     package init(id: UInt64, since: UInt64? = nil, program: String, cut: ClusterCut) {
         self.id = id
         self.since = since
         self.program = program
         self.cut = cut
+    }
+
+    /// Whether this is the increment that follows `other`.
+    package func continues(_ other: BackupHeader) -> Bool {
+        since == other.id && (clusterID == nil || other.clusterID == nil || clusterID == other.clusterID)
+    }
+
+    /// The version, followed by optional fields as ` name=value`. Version 0.3.0 only ever prints this text, so it can
+    /// restore what a newer program has taken during an upgrade.
+    var origin: String {
+        get { program + (clusterID.map { " cluster=\($0)" } ?? "") + (sinceTime.map { " since=\($0)" } ?? "") }
+        set {
+            let words = newValue.split(separator: " ")
+            func field(_ name: String) -> String? {
+                words.first { $0.hasPrefix(name) }.map { String($0.dropFirst(name.count)) }
+            }
+            program = String(words.first ?? "")
+            clusterID = field("cluster=")
+            sinceTime = field("since=").flatMap { Timestamp($0) }
+        }
     }
 }
 
@@ -91,7 +115,7 @@ package struct BackupWriter: Sendable {
         var body = ByteWriter(capacity: 1024)
         body.write(header.id)
         body.write(header.since ?? 0)
-        body.writeString(header.program)
+        body.writeString(header.origin)
         body.write(header.cut)
         return BackupFormat.magic + piece(.header, body.bytes)
     }

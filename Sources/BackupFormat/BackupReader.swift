@@ -134,14 +134,11 @@ package struct BackupReader: Sendable {
             return try body.decoded { (reader) throws(DecodeError) in
                 let id = try reader.read(UInt64.self)
                 let since = try reader.read(UInt64.self)
-                return .header(
-                    BackupHeader(
-                        id: id,
-                        since: since == 0 ? nil : since,
-                        program: try reader.readString(limit: 255, "version"),
-                        cut: try reader.readClusterCut()
-                    )
-                )
+                let origin = try reader.readString(limit: 255, "version")
+                let cut = try reader.readClusterCut()
+                var header = BackupHeader(id: id, since: since == 0 ? nil : since, program: "", cut: cut)
+                header.origin = origin
+                return .header(header)
             }
         case .group:
             return try body.decoded { (reader) throws(DecodeError) in

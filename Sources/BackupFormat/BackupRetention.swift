@@ -2,20 +2,6 @@ import Primitives
 
 /// Decides which backups of a directory are no longer kept.
 package struct BackupRetention: Equatable, Sendable {
-    package struct Row: Equatable, Sendable {
-        package var name: String
-        package var id: UInt64
-        package var since: UInt64?
-        package var time: Timestamp
-
-        package init(name: String, id: UInt64, since: UInt64?, time: Timestamp) {
-            self.name = name
-            self.id = id
-            self.since = since
-            self.time = time
-        }
-    }
-
     private static let day: Timestamp = 86_400_000
 
     /// The newest backups, and the last one of each of the newest days (UTC).
@@ -27,16 +13,48 @@ package struct BackupRetention: Equatable, Sendable {
         self.days = days
     }
 
-    /// Returns the backups that can go, oldest first. A backup stays as long as one that is kept continues it.
-    package func expired(_ rows: [Row]) -> [Row] {
-        let rows = rows.sorted { ($0.time, $0.name) > ($1.time, $1.name) }
-        var kept = Set(rows.prefix(newest).map(\.id))
-        var seen: Set<Timestamp> = []
-        for row in rows where seen.count < days && seen.insert(row.time / BackupRetention.day).inserted {
-            kept.insert(row.id)
+    /// Returns the backups that are provably superfluous: they carry the cluster id of `latest`, precede it in the log,
+    /// nothing that stays builds on them, and enough others can be restored. They are listed newest first, so that an
+    /// interruption leaves no increment without its base.
+    ///
+    /// - Parameters:
+    ///   - latest: the backup that was just taken.
+    ///   - isIntact: reads a whole file. It is called only if something can go.
+    package func expired(
+        in catalog: BackupCatalog,
+        latest: BackupCatalog.Row,
+        isIntact: (BackupCatalog.Row) -> Bool
+    ) -> [BackupCatalog.Row] {
+        select(catalog, latest, { _ in true }).isEmpty ? [] : select(catalog, latest, isIntact)
+    }
+
+    private func select(
+        _ catalog: BackupCatalog,
+        _ latest: BackupCatalog.Row,
+        _ isIntact: (BackupCatalog.Row) -> Bool
+    ) -> [BackupCatalog.Row] {
+        guard let cluster = latest.header.clusterID else { return [] }
+        let rows = [latest] + catalog.rows(of: cluster).filter { $0.position < latest.position }.reversed()
+        var superfluous = Set(rows.map(\.name))
+        // A backup that cannot be restored stays for the operator to look at, but takes no other's place.
+        func keep(_ row: BackupCatalog.Row) -> Bool {
+            superfluous.remove(row.name)
+            let chain = catalog.chain(endingWith: row)
+            return chain[0].header.since == nil && chain.allSatisfy(isIntact)
         }
-        // Newest first, so that each backup has been decided on before the one that it continues.
-        for row in rows where kept.contains(row.id) { if let since = row.since { kept.insert(since) } }
-        return rows.filter { !kept.contains($0.id) }.reversed()
+        guard keep(latest) else { return [] }
+        var kept: Set = [latest.header.id]
+        for row in rows where kept.count < newest && keep(row) { kept.insert(row.header.id) }
+
+        // If backups are dated after the latest one, either clock may have been wrong. Days are counted for both.
+        let byDay = Dictionary(grouping: rows) { $0.header.cut.time / BackupRetention.day }.sorted { $0.key > $1.key }
+        for today in [latest.header.cut.time / BackupRetention.day, .max] {
+            var count = 0
+            for (day, rows) in byDay where day <= today && count < days && rows.contains(where: keep) { count += 1 }
+        }
+        for row in catalog.rows where !superfluous.contains(row.name) {
+            superfluous.subtract(catalog.chain(endingWith: row).map(\.name))
+        }
+        return rows.filter { superfluous.contains($0.name) }
     }
 }

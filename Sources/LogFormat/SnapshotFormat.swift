@@ -93,56 +93,77 @@ package enum SnapshotFormat {
         }
     }
 
+    /// The verified header of a snapshot file.
+    struct Head {
+        let incarnation: UInt64
+        let index: LogIndex
+        let plainLength: Int
+        let descriptorLength: Int
+        let chunks: Int
+        private let term: Term
+        private let descriptorChecksum: UInt32
+
+        init(_ bytes: UnsafeRawBufferPointer, group: GroupID) throws(DecodeError) {
+            guard bytes.count >= headSize else { throw .truncated }
+            guard bytes.get(UInt32.self, at: 68) == CRC32C.checksum(bytes.part(0, 68)) else {
+                throw .malformed("snapshot head")
+            }
+            guard bytes.get(UInt64.self, at: 0) == magic else { throw .malformed("snapshot magic") }
+            let version = bytes.get(UInt32.self, at: 8)
+            guard version == SnapshotFormat.version else {
+                throw .unknown(field: "snapshot version", value: UInt64(version))
+            }
+            guard bytes.get(UInt32.self, at: 12) == group.rawValue else { throw .malformed("snapshot group") }
+            let plainLength = bytes.get(UInt64.self, at: 40)
+            guard plainLength <= UInt64(LogLimits.snapshotState) else {
+                throw .tooLong(field: "snapshot", length: Int(clamping: plainLength), limit: LogLimits.snapshotState)
+            }
+            self.plainLength = Int(plainLength)
+            incarnation = bytes.get(UInt64.self, at: 16)
+            index = bytes.get(UInt64.self, at: 24)
+            term = bytes.get(UInt64.self, at: 32)
+            descriptorLength = Int(bytes.get(UInt32.self, at: 48))
+            chunks = Int(bytes.get(UInt32.self, at: 52))
+            descriptorChecksum = bytes.get(UInt32.self, at: 56)
+        }
+
+        func descriptor(in bytes: UnsafeRawBufferPointer) throws(DecodeError) -> SnapshotDescriptor {
+            guard CRC32C.checksum(bytes) == descriptorChecksum else { throw .malformed("snapshot descriptor") }
+            var reader = ByteReader(bytes)
+            let descriptor = try reader.readSnapshotDescriptor()
+            try reader.expectEnd()
+            guard descriptor.index == index, descriptor.term == term else { throw .malformed("snapshot descriptor") }
+            return descriptor
+        }
+    }
+
     /// Decodes a snapshot file and verifies all checksums. The state is never larger than declared in the header.
     package static func decode(
         _ bytes: UnsafeRawBufferPointer,
         group: GroupID
     ) throws(DecodeError) -> (incarnation: UInt64, descriptor: SnapshotDescriptor, state: [UInt8]) {
-        guard bytes.count >= headSize else { throw .truncated }
-        guard bytes.get(UInt32.self, at: 68) == CRC32C.checksum(bytes.part(0, 68)) else {
-            throw .malformed("snapshot head")
-        }
-        guard bytes.get(UInt64.self, at: 0) == magic else { throw .malformed("snapshot magic") }
-        let version = bytes.get(UInt32.self, at: 8)
-        guard version == SnapshotFormat.version else {
-            throw .unknown(field: "snapshot version", value: UInt64(version))
-        }
-        guard bytes.get(UInt32.self, at: 12) == group.rawValue else { throw .malformed("snapshot group") }
-        let plainLength = bytes.get(UInt64.self, at: 40)
-        guard plainLength <= UInt64(LogLimits.snapshotState) else {
-            throw .tooLong(field: "snapshot", length: Int(clamping: plainLength), limit: LogLimits.snapshotState)
-        }
+        let head = try Head(bytes, group: group)
         var reader = ByteReader(bytes)
         reader.position = headSize
-        let descriptorBytes = try reader.readRaw(count: Int(bytes.get(UInt32.self, at: 48)))
-        guard CRC32C.checksum(descriptorBytes) == bytes.get(UInt32.self, at: 56) else {
-            throw .malformed("snapshot descriptor")
-        }
-        var descriptorReader = ByteReader(descriptorBytes)
-        let descriptor = try descriptorReader.readSnapshotDescriptor()
-        try descriptorReader.expectEnd()
-        guard descriptor.index == bytes.get(UInt64.self, at: 24), descriptor.term == bytes.get(UInt64.self, at: 32)
-        else {
-            throw .malformed("snapshot descriptor")
-        }
+        let descriptor = try head.descriptor(in: try reader.readRaw(count: head.descriptorLength))
         // The state grows chunk by chunk. Reserve no more than 8 times the size of the file, whatever the declared
         // length.
         var state: [UInt8] = []
-        state.reserveCapacity(min(Int(plainLength), bytes.count &* 8))
-        for chunk in 0..<Int(bytes.get(UInt32.self, at: 52)) {
+        state.reserveCapacity(min(head.plainLength, bytes.count &* 8))
+        for chunk in 0..<head.chunks {
             try readChunk(
                 &reader,
                 seed: chunkSeed(group, descriptor.index, chunk),
-                limit: Int(plainLength),
+                limit: head.plainLength,
                 into: &state
             )
         }
         try reader.expectEnd()
-        guard state.count == Int(plainLength) else { throw .malformed("snapshot length") }
-        return (bytes.get(UInt64.self, at: 16), descriptor, state)
+        guard state.count == head.plainLength else { throw .malformed("snapshot length") }
+        return (head.incarnation, descriptor, state)
     }
 
-    private static func readChunk(
+    static func readChunk(
         _ reader: inout ByteReader,
         seed: UInt32,
         limit: Int,
@@ -168,7 +189,7 @@ package enum SnapshotFormat {
         }
     }
 
-    private static func chunkSeed(_ group: GroupID, _ index: LogIndex, _ chunk: Int) -> UInt32 {
+    static func chunkSeed(_ group: GroupID, _ index: LogIndex, _ chunk: Int) -> UInt32 {
         withUnsafeBytes(of: (UInt64(group.rawValue).littleEndian, index.littleEndian, UInt64(chunk).littleEndian)) {
             CRC32C.checksum($0)
         }

@@ -142,7 +142,7 @@ extension Disk {
     func link(_ name: String, from folder: String, to target: String) throws(DiskError) {
         do throws(DiskError) {
             try link("\(folder)/\(name)", to: "\(target)/\(name)")
-        } catch  where error.code == EXDEV || error.code == EPERM || error.code == EMLINK {
+        } catch  where [EXDEV, EPERM, EMLINK, EOPNOTSUPP, ENOSYS].contains(error.code) {
             try copyFile("\(folder)/\(name)", to: "\(target)/\(name)", length: nil)
         }
     }

@@ -1,19 +1,31 @@
 import BackupFormat
-import Glibc
+import Primitives
 import SystemOpenSSL
 
-/// Reads a backup and verifies all of it: each piece on its own, and each file by its SHA-256.
+/// What is known of a backup that was read to its end without damage.
+package struct VerifiedBackup: Sendable {
+    package var header: BackupHeader
+    package var files: Int
+    package var bytes: Int
+    /// The control group's entry at the cut. Only a cluster with the same history has it, too.
+    package var mark: Entry?
+    /// No earlier moment can be restored. 0 for an increment that has the whole log since its predecessor.
+    package var earliest: Timestamp
+}
+
+/// Reads a backup and verifies all of it: each piece, each file by its SHA-256, each block within the files, and that
+/// the files have every group up to the cut.
 package final class BackupVerifier {
     private var reader = BackupReader()
     private let digest: SHA256
-    private var group: GroupContent?
+    private var header: BackupHeader?
+    private var cuts: [GroupCut] = []
+    private var group: GroupVerifier?
     private var file: LogFile?
     private var read = BackupManifest()
-
-    /// The header, once it was read.
-    package private(set) var header: BackupHeader?
-    package var files: Int { read.files.count }
-    package var bytes: Int { read.bytes }
+    private var mark: Entry?
+    private var snapshotTimes: [Timestamp] = []
+    private var firstTimes: [Timestamp] = []
 
     package init() throws { digest = try SHA256() }
 
@@ -24,14 +36,21 @@ package final class BackupVerifier {
             switch piece {
             case .header(let found): header = found
             case .group(let content):
-                try endFile()
-                group = content
+                try endGroup()
+                guard content.isContiguous, content.after == nil || header?.since != nil else {
+                    throw BackupDamage.wrongFile("\(content.cut.group)", "entries of its log are missing")
+                }
+                cuts.append(content.cut)
+                group = GroupVerifier(content, partitions: header?.cut.partitions ?? 0)
             case .file(let next):
                 try endFile()
                 file = next
-            case .data(let bytes): try digest.add(bytes)
+                try group?.begin(next)
+            case .data(let bytes):
+                try digest.add(bytes)
+                try group?.add(bytes)
             case .manifest(let manifest):
-                try endFile()
+                try endGroup()
                 try manifest.check(read)
             }
             try body(piece)
@@ -39,13 +58,32 @@ package final class BackupVerifier {
     }
 
     /// Call this at the end of the backup. Throws if it is not complete.
-    package func end() throws { try reader.end() }
+    package func end() throws(BackupDamage) -> VerifiedBackup {
+        try reader.end()
+        guard let header else { throw .notABackup }
+        guard cuts == header.cut.groups else { throw .wrongFile("its groups", "they are not those of its header") }
+        let start = header.since == nil ? firstTimes.min() ?? header.cut.time : 0
+        let earliest = snapshotTimes.max() ?? start
+        return VerifiedBackup(
+            header: header,
+            files: read.files.count,
+            bytes: read.bytes,
+            mark: mark,
+            earliest: earliest
+        )
+    }
 
     private func endFile() throws {
-        guard let group, let file else { return }
-        read.files.append(
-            BackupManifest.File(group: group.cut.group, name: file.name, bytes: file.bytes, digest: try digest.finish())
-        )
-        self.file = nil
+        guard let cut = cuts.last, let file = file.take() else { return }
+        try group?.endFile()
+        read.files.append(.init(group: cut.group, name: file.name, bytes: file.bytes, digest: try digest.finish()))
+    }
+
+    private func endGroup() throws {
+        try endFile()
+        guard let group = group.take() else { return }
+        if cuts.last?.group == .control { mark = group.lastEntry }
+        if let time = group.snapshotTime { snapshotTimes.append(time) }
+        if let time = group.firstTime { firstTimes.append(time) }
     }
 }

@@ -148,7 +148,10 @@ package final class NodeRestore {
     private func begin(_ header: BackupHeader) throws {
         let cut = header.cut
         if let last = headers.last {
-            guard header.since == last.id else {
+            guard header.since != nil else {
+                throw RestoreRefusal("this is a full backup: leave out the files before it")
+            }
+            guard header.continues(last) else {
                 throw RestoreRefusal(
                     "this backup does not continue the one before it: name them in their order"
                 )

@@ -95,6 +95,7 @@ package struct BackupSealer {
 package struct BackupOpener {
     package enum Failure: Error, CustomStringConvertible {
         case needsKey
+        case notEncrypted
         case laterVersion
         case notAuthentic(offset: Int)
         case truncated(offset: Int)
@@ -103,6 +104,7 @@ package struct BackupOpener {
         package var description: String {
             switch self {
             case .needsKey: "it is encrypted: name its key with --key-file or VENCEJO_BACKUP_KEY"
+            case .notEncrypted: "it is not encrypted, and --require-encryption refuses it"
             case .laterVersion: "a later version encrypted it: use a newer program"
             case .notAuthentic(let offset): "damaged at byte \(offset), or encrypted with another key"
             case .truncated(let offset): "it ends at byte \(offset), too early"
@@ -119,20 +121,31 @@ package struct BackupOpener {
     }
 
     private let key: BackupKey?
+    private let requiresEncryption: Bool
     private var state = State.head
     private var buffer: [UInt8] = []
     private var offset = 0
     private var number: UInt64 = 0
 
-    package init(_ key: BackupKey?) { self.key = key }
+    package init(_ key: BackupKey?, requiresEncryption: Bool = false) {
+        self.key = key
+        self.requiresEncryption = requiresEncryption
+    }
+
+    /// Whether a backup that begins with these bytes is encrypted.
+    package static func isEncrypted(_ start: [UInt8]) -> Bool { start.starts(with: SealedBackup.magic) }
+
+    /// The backup has turned out not to be encrypted.
+    package var isPlain: Bool { if case .plain = state { true } else { false } }
 
     package mutating func add(_ bytes: [UInt8]) throws -> [UInt8] {
-        if case .plain = state { return bytes }
+        if isPlain { return bytes }
         buffer += bytes
         if case .head = state {
             let magic = SealedBackup.magic
             guard buffer.count >= magic.count else { return [] }
             guard buffer.starts(with: magic) else {
+                if requiresEncryption { throw Failure.notEncrypted }
                 state = .plain
                 defer { buffer = [] }
                 return buffer

@@ -4,7 +4,6 @@ import CPosixShims
 import ClusterConfiguration
 import EventLoops
 import Glibc
-import LogStorage
 import Node
 import Primitives
 
@@ -14,10 +13,10 @@ struct BackupCommand: AsyncParsableCommand {
         commandName: "backup",
         abstract: "Back up a running cluster: rooms, keys, users and members, as of one moment.",
         discussion: """
-            Everybody goes on working. `vencejo backup --to DIR` writes a new file in DIR, `vencejo backup check FILE` \
-            reads one again. See docs/operations.md. Exit codes: 0 done, 1 there is no backup.
+            Everybody goes on working. `vencejo backup --to DIR` writes a new file in DIR, `vencejo backup check DIR` \
+            verifies them. See docs/operations.md. Exit codes: 0 done, 1 there is no backup.
             """,
-        subcommands: [Take.self, Check.self],
+        subcommands: [Take.self, BackupCheckCommand.self],
         defaultSubcommand: Take.self
     )
 
@@ -65,6 +64,15 @@ struct BackupCommand: AsyncParsableCommand {
         @OptionGroup var configurationOptions: ConfigurationOptions
 
         private var interval: Interval? { every.flatMap(SettingText.duration) }
+        /// The file or directory of `--to`. Nil if the backup goes to a stream.
+        private var path: String? { to == "-" ? nil : to }
+
+        /// Whether a path that does not exist was surely meant as a directory, for example of a volume that is missing.
+        static func suggestsDirectory(_ path: String) -> Bool {
+            let parts = path.split(separator: "/")
+            let isTopLevel = path.hasPrefix("/") && parts.count == 1 && !path.contains(".")
+            return path.hasSuffix("/") || parts.last == "backups" || isTopLevel
+        }
 
         func validate() throws {
             guard (to == nil) != (toCommand == nil) else {
@@ -84,13 +92,13 @@ struct BackupCommand: AsyncParsableCommand {
         }
 
         func run() async throws {
-            let directory = to == "-" ? nil : to.flatMap { BackupDirectory($0) }
-            guard directory != nil || (keep == nil && keepDaily == nil && since != "last") else {
+            let isDirectory = path.map(BackupDirectory.exists) ?? false
+            guard isDirectory || (keep == nil && keepDaily == nil && since != "last") else {
                 throw ValidationError(
                     "--keep, --keep-daily and --since last need --to DIR, a directory that exists"
                 )
             }
-            guard directory != nil || toCommand != nil || every == nil else {
+            guard isDirectory || toCommand != nil || every == nil else {
                 throw ValidationError("--every needs --to DIR, a directory that exists, or --to-command")
             }
             let configuration = try configurationOptions.load()
@@ -100,7 +108,7 @@ struct BackupCommand: AsyncParsableCommand {
             interruption.watch()
             while true {
                 let began = MonotonicClock.now()
-                let isDone = await make(directory, configuration, interruption)
+                let isDone = await make(isDirectory: isDirectory, configuration, interruption)
                 guard let interval else {
                     if !isDone { throw ExitCode.failure }
                     return
@@ -114,20 +122,33 @@ struct BackupCommand: AsyncParsableCommand {
 
         /// Makes one backup, and deletes those that are no longer kept. Returns false if anything fails.
         private func make(
-            _ directory: BackupDirectory?,
+            isDirectory: Bool,
             _ configuration: ClusterConfiguration,
             _ interruption: BackupInterruption
         ) async -> Bool {
             let metrics = metricsFile.map { BackupMetrics(path: $0, job: .backup, cluster: configuration.cluster.name) }
             do {
-                let key = try keyOptions.key()
-                let cluster = await ClusterAdmin.open(configuration)
+                let keys = try keyOptions.load()
+                let directory = path.flatMap { BackupDirectory($0, keys) }
+                if let path, directory == nil, isDirectory || Take.suggestsDirectory(path) {
+                    throw BackupFailure("there is no directory \(path): create it, or name a file that ends in .backup")
+                }
+                directory?.removeLeftovers()
+                let nodes = try await BackupNodes(configuration)
+                let last =
+                    try since == "last"
+                    ? directory?.last(of: nodes.clusterID) : since.map { try keys.read($0, "check") }
+                var run = BackupRun(
+                    nodes,
+                    interruption,
+                    since == nil ? .single : .series,
+                    last: last,
+                    isStream: path == nil
+                )
                 var name = ""
-                let last = try last(in: directory, of: configuration.cluster.name, key)
-                let outcome = try await BackupRun(cluster: cluster, interruption: interruption, last: last).run {
-                    header in
+                let outcome = try await run.run { header in
                     let target = try target(header, directory)
-                    try target.seal(with: key)
+                    try target.seal(with: keys.key)
                     name = target.name
                     return target
                 }
@@ -137,15 +158,18 @@ struct BackupCommand: AsyncParsableCommand {
                         + "\(outcome.header.cut.groups.count) groups, as of \(UTCText.of(outcome.header.cut.time)), in "
                         + "\((outcome.seconds * 10).rounded() / 10) s"
                 )
-                let isNoted = metrics?.noteSuccess(Take.figures(of: outcome)) ?? true
-                guard let directory, keep != nil || keepDaily != nil else { return isNoted }
-                let retention = BackupRetention(newest: keep ?? 1, days: keepDaily ?? 0)
-                guard directory.thin(retention, configuration.cluster.name, key) else {
-                    // The backup is good, but the disk will fill up.
-                    metrics?.noteFailure()
-                    return false
+                if let path, directory == nil, path.split(separator: "/").last?.contains(".") == false {
+                    Output.error("vencejo: note: there was no directory \(path), so the backup is a file of that name")
                 }
-                return isNoted
+                var isThinned = true
+                if let directory, keep != nil || keepDaily != nil {
+                    let retention = BackupRetention(newest: keep ?? 1, days: keepDaily ?? 0)
+                    isThinned = try directory.thin(retention, latest: outcome.header)
+                }
+                let isNoted = metrics?.noteSuccess(Take.figures(of: outcome)) ?? true
+                // The backup is good, but the disk will fill up.
+                if !isThinned { metrics?.noteFailure() }
+                return isNoted && isThinned
             } catch {
                 Output.error("vencejo: no backup: \(AdminClient.explain(error))")
                 metrics?.noteFailure()
@@ -160,119 +184,12 @@ struct BackupCommand: AsyncParsableCommand {
             ]
         }
 
-        private func last(
-            in directory: BackupDirectory?,
-            of cluster: String,
-            _ key: BackupKey?
-        ) throws -> BackupHeader? {
-            guard let since else { return nil }
-            if since == "last" { return directory?.last(of: cluster, key) }
-            return try BackupVerifier.header(of: since, key)
-        }
-
         private func target(_ header: BackupHeader, _ directory: BackupDirectory?) throws
             -> BackupTarget
         {
             if let toCommand { return try BackupTarget(command: toCommand, name: BackupDirectory.name(of: header)) }
-            if let directory { return try BackupTarget(path: directory.path(of: header)) }
-            guard let to, to != "-" else { return BackupTarget() }
-            return try BackupTarget(path: to)
+            if let directory { return try BackupTarget(path: directory.newPath(for: header)) }
+            return try path.map(BackupTarget.init(path:)) ?? BackupTarget()
         }
-    }
-
-    /// `vencejo backup check`.
-    struct Check: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(
-            commandName: "check",
-            abstract: "Read a backup and say whether it is complete and undamaged.",
-            discussion: "Exit codes: 0 it is, 1 it is not."
-        )
-
-        @Argument(help: "The backup, or - for standard input.")
-        var file: String
-
-        @OptionGroup var keyOptions: BackupKeyOptions
-
-        func run() async throws {
-            do {
-                let read = try BackupVerifier.read(file, try keyOptions.key(), "check")
-                guard let header = read.header else { throw BackupDamage.notABackup }
-                Output.line(
-                    "\(file == "-" ? "standard input" : file) is good: \(header.cut.cluster) as of "
-                        + "\(UTCText.of(header.cut.time)), "
-                        + "\(header.cut.groups.count) groups, \(read.files) files, \(SizeText.short(read.bytes))"
-                        + (header.since == nil ? "" : "; it continues another backup")
-                )
-            } catch {
-                Output.error("vencejo: \(error)")
-                throw ExitCode.failure
-            }
-        }
-    }
-}
-
-/// A directory with backups.
-struct BackupDirectory {
-    private static let suffix = ".backup"
-    /// With `--since last`, a backup is complete when the last complete one is this old.
-    private static let longestLog: Timestamp = 86_400_000
-
-    private let path: String
-
-    /// Returns nil if there is no such directory.
-    init?(_ path: String) {
-        var information = stat()
-        guard stat(path, &information) == 0, information.st_mode & S_IFMT == S_IFDIR else { return nil }
-        self.path = path
-    }
-
-    /// Names sort by time.
-    static func name(of header: BackupHeader) -> String {
-        let time = UTCText.of(header.cut.time).filter { $0 != ":" && $0 != "-" }
-        let kind = header.since == nil ? "" : "-log"
-        return "\(header.cut.cluster)-\(time)\(kind)\(suffix)"
-    }
-
-    func path(of header: BackupHeader) -> String { "\(path)/\(BackupDirectory.name(of: header))" }
-
-    /// What cannot be read is not this command's, or is damaged. It is left alone.
-    private func headers(of cluster: String, _ key: BackupKey?) -> [(name: String, header: BackupHeader)] {
-        let names = ((try? PosixDisk().list(path)) ?? []).filter { $0.hasSuffix(BackupDirectory.suffix) }
-        return names.compactMap { name in
-            do {
-                let header = try BackupVerifier.header(of: "\(path)/\(name)", key)
-                return header.cut.cluster == cluster ? (name, header) : nil
-            } catch {
-                Output.error("vencejo: left alone: \(error)")
-                return nil
-            }
-        }
-    }
-
-    /// Returns the newest backup, or nil if it is time for a complete one.
-    func last(of cluster: String, _ key: BackupKey?) -> BackupHeader? {
-        let all = headers(of: cluster, key).map(\.header).sorted { $0.cut.time < $1.cut.time }
-        guard let last = all.last, let whole = all.last(where: { $0.since == nil }),
-            last.cut.time - whole.cut.time < BackupDirectory.longestLog
-        else { return nil }
-        return last
-    }
-
-    /// Deletes the backups that are no longer kept. Returns false if one cannot be deleted.
-    func thin(_ retention: BackupRetention, _ cluster: String, _ key: BackupKey?) -> Bool {
-        let rows = headers(of: cluster, key).map { name, header in
-            BackupRetention.Row(name: name, id: header.id, since: header.since, time: header.cut.time)
-        }
-        var isDone = true
-        for row in retention.expired(rows) {
-            let file = "\(path)/\(row.name)"
-            if unlink(file) == 0 {
-                Output.error("\(file): deleted")
-            } else {
-                Output.error("vencejo: \(BackupFailure(file, errno))")
-                isDone = false
-            }
-        }
-        return isDone
     }
 }

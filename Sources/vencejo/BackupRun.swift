@@ -1,14 +1,13 @@
-import Admin
 import BackupFormat
-import ClusterConfiguration
 import EventLoops
-import Glibc
-import Locks
 import Node
 import Primitives
 import SystemOpenSSL
 
 /// Makes one backup of a running cluster: asks for the cut, for checkpoints that reach up to it, and writes the files.
+///
+/// Files are verified while they are written. If one is damaged, the backup begins again, and this time finds an intact
+/// copy of every group before it writes anything.
 struct BackupRun {
     struct Outcome {
         var header: BackupHeader
@@ -17,133 +16,148 @@ struct BackupRun {
         var seconds: Double
     }
 
-    /// The longest time between two requests for a part of a file.
-    private static let longestPause = Interval.milliseconds(100)
+    private static let attempts = 5
 
-    let cluster: ClusterAdmin
-    let interruption: BackupInterruption
-    /// The backup that this one continues.
-    var last: BackupHeader?
+    private let nodes: BackupNodes
+    private let interruption: BackupInterruption
+    private let kind: LogHold.Kind
+    private var last: VerifiedBackup?
+    private var verifiesFirst: Bool
+    private var damaged: Set<BackupPlan.Copy> = []
+    /// Why nodes and copies were passed over.
+    private var faults: [String] = []
+
+    /// - Parameters:
+    ///   - last: the backup that this one should continue.
+    ///   - isStream: the target cannot begin again, so all files are verified before it gets its first byte.
+    init(
+        _ nodes: BackupNodes,
+        _ interruption: BackupInterruption,
+        _ kind: LogHold.Kind,
+        last: VerifiedBackup?,
+        isStream: Bool
+    ) {
+        (self.nodes, self.interruption, self.kind, self.last, verifiesFirst) = (
+            nodes, interruption, kind, last, isStream
+        )
+    }
+
+    static func announceFull(because reason: String) { Output.error("vencejo: taking a full backup: \(reason)") }
 
     /// - Parameter open: makes the target. Called when everything else is ready.
-    func run(_ open: (BackupHeader) throws -> BackupTarget) async throws -> Outcome {
+    mutating func run(_ open: (BackupHeader) throws -> BackupTarget) async throws -> Outcome {
         let began = MonotonicClock.now()
-        guard !cluster.doors.isEmpty else {
-            throw BackupFailure("no node's admin port answers. Is the cluster running?")
-        }
-        var missing = ""
-        for _ in 0..<5 {
+        var missing: [GroupID] = []
+        for _ in 0..<BackupRun.attempts {
             let id = UInt64.random(in: 1...UInt64.max)
-            let cut = try await cut()
-            interruption.note { await close(id) }
+            let cut = try await nodes.cut()
+            interruption.note { [nodes] in await nodes.close(id) }
             do {
                 let plan = try await plan(cut, id)
-                if plan.missing.isEmpty {
-                    let needed = Set(plan.parts.map(\.node))
-                    await close(id, except: needed)
-                    let header = BackupHeader(id: id, since: last?.id, program: NodeReport.version, cut: cut)
+                // A snapshot may have been saved behind the cut, and the log before it be gone. Another cut helps.
+                missing = plan.missing
+                if missing.isEmpty {
+                    await nodes.close(id, except: Set(plan.parts.map(\.node)))
+                    var header = BackupHeader(id: id, since: last?.header.id, program: NodeReport.version, cut: cut)
+                    (header.clusterID, header.sinceTime) = (nodes.clusterID, last?.header.cut.time)
                     let files = try await write(plan, header, to: try open(header))
-                    await close(id)
-                    return Outcome(
-                        header: header,
-                        files: files,
-                        bytes: plan.bytes,
-                        seconds: (MonotonicClock.now() - began).seconds
-                    )
+                    await nodes.close(id, stored: kind)
+                    warnOfGaps(in: plan)
+                    let seconds = (MonotonicClock.now() - began).seconds
+                    return Outcome(header: header, files: files, bytes: plan.bytes, seconds: seconds)
                 }
-                // A snapshot was saved behind the cut, and the log before it is gone. Another cut is behind it.
-                missing = plan.missing.prefix(10).map(\.description).joined(separator: ", ")
+            } catch let bad as BackupNodes.BadCopy where !verifiesFirst {
+                passOver(bad)
+                verifiesFirst = true
             } catch {
-                await close(id)
+                await nodes.close(id)
                 throw error
             }
-            await close(id)
+            await nodes.close(id)
         }
-        throw BackupFailure("no node has a sound copy of \(missing): see vencejo status")
+        let reasons = faults.isEmpty ? "see vencejo status" : faults.suffix(5).joined(separator: "; ")
+        throw BackupFailure(missing.isEmpty ? reasons : "no node can supply \(BackupRun.list(missing)): \(reasons)")
     }
 
-    // MARK: Asking
-
-    private func request(
-        _ target: String,
-        _ method: String = "POST",
-        to node: String,
-        within timeout: Interval = .seconds(15)
-    ) async throws -> HTTPExchange.Response {
-        try await cluster.send("/backup/" + target, method: method, to: node, timeout: timeout)
+    private static func list(_ groups: [GroupID]) -> String {
+        groups.prefix(10).map(\.description).joined(separator: ", ") + (groups.count > 10 ? " and others" : "")
     }
 
-    private static func reason(_ response: HTTPExchange.Response) -> String {
-        if response.status == 404 { return "its program is too old for backups" }
-        return AdminRefusal(json: response.body)?.error ?? "status \(response.status)"
+    private func warnOfGaps(in plan: BackupPlan) {
+        guard last != nil, !plan.wholePartitions.isEmpty else { return }
+        Output.error(
+            "vencejo: warning: the log of \(BackupRun.list(plan.wholePartitions)) does not reach back to the last "
+                + "backup, so --until may not reach every moment since. See backup check, and log.backup_hold_size"
+        )
     }
 
-    private func cut() async throws -> ClusterCut {
-        var reasons: [String] = []
-        for door in cluster.doors {
-            let response = try await request("cut", to: door.name)
-            if response.status == 200 { return try ClusterCut(decoding: response.body) }
-            reasons.append("\(door.name): \(BackupRun.reason(response))")
-            // Another node would say the same.
-            if response.status != 503, response.status != 404 { break }
-        }
-        throw BackupFailure(reasons.joined(separator: "; "))
+    private mutating func passOver(_ bad: BackupNodes.BadCopy) {
+        if let file = bad.file { damaged.insert(BackupPlan.Copy(node: bad.node, group: file.group, file: file.name)) }
+        guard !faults.contains(bad.description) else { return }
+        faults.append(bad.description)
+        Output.error("vencejo: warning: \(bad). Looking for another copy")
     }
 
-    /// Asks for checkpoints until all groups are covered, and no more nodes than that takes: first those whose admin
-    /// ports are reached from here, and of these first the ones that lead the fewest groups.
-    private func plan(_ cut: ClusterCut, _ id: UInt64) async throws -> BackupPlan {
-        let direct = Set(cluster.doors.map(\.name))
-        let leaderships: [String: Int] = cut.leaders.reduce(into: [:]) { $0[$1, default: 0] += 1 }
-        var waiting = cluster.nodes.map(\.id).sorted { one, other in
-            func cost(_ name: String) -> (Int, Int, String) {
-                (direct.contains(name) ? 0 : 1, leaderships[name] ?? 0, name)
-            }
-            return cost(one) < cost(other)
-        }[...]
+    // MARK: Planning
+
+    /// Asks for checkpoints until all groups are covered, and no more nodes than that takes.
+    private mutating func plan(_ cut: ClusterCut, _ id: UInt64) async throws -> BackupPlan {
+        var waiting = nodes.preferred(for: cut)[...]
         var sources: [BackupPlan.Source] = []
-        var plan = BackupPlan(cut, from: [])
+        var intact: Set<BackupPlan.Copy> = []
         var together = 1
-        while !plan.missing.isEmpty, !waiting.isEmpty {
-            let names = waiting.prefix(together)
-            waiting = waiting.dropFirst(together)
-            together *= 2
-            await withTaskGroup(of: BackupPlan.Source?.self) { group in
-                for name in names {
-                    group.addTask { await checkpoint(of: name, id, isDirect: direct.contains(name)) }
+        while true {
+            let plan = BackupPlan(cut, since: last?.header.cut.groups ?? [], from: sources, without: damaged)
+            if !waiting.isEmpty, !plan.missing.isEmpty || last != nil && !plan.wholePartitions.isEmpty {
+                sources += await checkpoints(of: waiting.prefix(together), id)
+                waiting = waiting.dropFirst(together)
+                together *= 2
+                continue
+            }
+            guard plan.missing.isEmpty else { return plan }
+            do {
+                if let last, try await !sharesHistory(with: last, sources, id) {
+                    BackupRun.announceFull(because: "this cluster's log does not continue the last backup")
+                    self.last = nil
+                    continue
                 }
-                for await source in group { if let source { sources.append(source) } }
+                for part in plan.parts where verifiesFirst {
+                    for file in part.content.files where intact.insert(part.copy(of: file)).inserted {
+                        try await nodes.read(file, of: part, id)
+                    }
+                }
+                return plan
+            } catch let bad as BackupNodes.BadCopy {
+                passOver(bad)
+                if bad.file == nil { sources.removeAll { $0.node == bad.node } }
             }
-            sources.sort { $0.node < $1.node }
-            plan = BackupPlan(cut, since: last?.cut.groups ?? [], from: sources)
         }
-        return plan
     }
 
-    /// Returns nil if the node cannot help.
-    private func checkpoint(of node: String, _ id: UInt64, isDirect: Bool) async -> BackupPlan.Source? {
-        // A follower learns a little later what is committed.
-        try? await Task.sleep(for: .milliseconds(200))
-        for _ in 0..<600 {
-            guard let response = try? await request("open?id=\(id)", to: node) else { return nil }
-            if response.status == 200 {
-                guard let checkpoint = try? Checkpoint(decoding: response.body) else { return nil }
-                return BackupPlan.Source(node: node, isDirect: isDirect, checkpoint: checkpoint)
+    private mutating func checkpoints(of names: ArraySlice<String>, _ id: UInt64) async -> [BackupPlan.Source] {
+        let (nodes, isIncrement) = (nodes, last != nil)
+        var sources: [BackupPlan.Source] = []
+        for task in names.map({ name in Task { await nodes.checkpoint(of: name, id, isIncrement: isIncrement) } }) {
+            switch await task.value {
+            case .success(let source): sources.append(source)
+            case .failure(let bad): passOver(bad)
             }
-            guard response.status == 503 else {
-                Output.error("vencejo: \(node): \(BackupRun.reason(response))")
-                return nil
-            }
-            try? await Task.sleep(for: .milliseconds(100))
         }
-        return nil
+        return sources
     }
 
-    /// Tells the nodes that their checkpoints are no longer needed.
-    private func close(_ id: UInt64, except needed: Set<String> = []) async {
-        _ = await cluster.each { node in
-            if !needed.contains(node.id) { _ = try? await request("close?id=\(id)", to: node.id) }
-        }
+    /// Whether the control group's log has the very entry with which `last` ended. The cluster id does not prove that:
+    /// a copy of the data directories has it too, and backups of version 0.3.0 have none.
+    private func sharesHistory(
+        with last: VerifiedBackup,
+        _ sources: [BackupPlan.Source],
+        _ id: UInt64
+    ) async throws -> Bool {
+        guard last.header.clusterID ?? nodes.clusterID == nodes.clusterID, let mark = last.mark,
+            let end = last.header.cut[.control],
+            let part = BackupPlan.segment(with: end, from: sources, without: damaged)
+        else { return false }
+        return try await nodes.read(part.content.files[0], of: part, id) == mark
     }
 
     // MARK: Writing
@@ -153,28 +167,18 @@ struct BackupRun {
         let digest = try SHA256()
         let progress = BackupProgress("backup")
         defer { progress.end() }
+        let total = plan.bytes
         var done = 0
         try target.write(writer.header(header))
         for part in plan.parts {
             try target.write(writer.group(part.content))
             for file in part.content.files {
                 try target.write(writer.file(file))
-                for offset in stride(from: 0, to: file.bytes, by: BackupLimits.chunk) {
-                    let asked = MonotonicClock.now()
-                    let bytes = try await read(
-                        "read?id=\(header.id)&group=\(part.content.cut.group.rawValue)"
-                            + "&incarnation=\(part.content.incarnation)&file=\(file.name)&offset=\(offset)",
-                        count: min(BackupLimits.chunk, file.bytes - offset),
-                        from: part.node
-                    )
-                    let took = MonotonicClock.now() - asked
+                try await nodes.read(file, of: part, header.id) { bytes in
                     try digest.add(bytes)
                     try target.write(writer.data(bytes))
                     done += bytes.count
-                    progress.show(done, of: plan.bytes)
-                    // The busier the node is, the longer it gets to serve its clients.
-                    let pause = min(took, BackupRun.longestPause)
-                    try await Task.sleep(for: .nanoseconds(pause.nanoseconds))
+                    progress.show(done, of: total)
                 }
                 writer.endFile(file, digest: try digest.finish())
             }
@@ -183,45 +187,4 @@ struct BackupRun {
         try target.finish()
         return writer.manifest.files.count
     }
-
-    private func read(_ target: String, count: Int, from node: String) async throws -> [UInt8] {
-        var reason = ""
-        for _ in 0..<3 {
-            do {
-                let response = try await request(target, "GET", to: node)
-                if response.status == 200 {
-                    guard response.body.count == count else {
-                        throw BackupFailure("\(node) has only \(response.body.count) of \(count) bytes")
-                    }
-                    return response.body
-                }
-                reason = BackupRun.reason(response)
-            } catch let failure as BackupFailure {
-                throw failure
-            } catch {
-                reason = AdminClient.explain(error)
-            }
-            try await Task.sleep(for: .milliseconds(200))
-        }
-        throw BackupFailure("\(node) does not give its files: \(reason)")
-    }
-}
-
-/// Cleans up when the command is interrupted. Otherwise, the nodes would keep the files for two more minutes, and
-/// refuse other backups when there are too many.
-final class BackupInterruption: Sendable {
-    private let cleanUp = Lock<(@Sendable () async -> Void)?>(nil)
-
-    /// Ends the process on SIGINT and SIGTERM. Call it once.
-    func watch() {
-        Task {
-            for await number in Interrupts.stream() {
-                if let cleanUp = cleanUp.withLock({ $0 }) { await cleanUp() }
-                BackupTarget.abandon()
-                exit(128 + number)
-            }
-        }
-    }
-
-    func note(_ body: @escaping @Sendable () async -> Void) { cleanUp.withLock { $0 = body } }
 }

@@ -1,5 +1,4 @@
 import ArgumentParser
-import BackupFormat
 import Glibc
 import Locks
 import Node
@@ -18,7 +17,7 @@ struct BackupFailure: Error, CustomStringConvertible {
 /// Where a backup goes. What is not finished is no backup: a file gets its name at the end.
 final class BackupTarget {
     private enum Kind {
-        case file(path: String)
+        case file(PartialFile)
         case command(BackupReceiver)
         case output
     }
@@ -34,13 +33,9 @@ final class BackupTarget {
 
     /// A file that must not exist.
     init(path: String) throws {
-        guard access(path, F_OK) != 0 else {
-            throw BackupFailure("\(path) exists: name a new file, or a directory")
-        }
-        descriptor = open(path + ".partial", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else { throw BackupFailure(path, errno) }
-        (kind, name) = (.file(path: path), path)
-        BackupTarget.undo.withLock { $0 = { unlink(path + ".partial") } }
+        let file = try PartialFile(path)
+        (kind, name, descriptor) = (.file(file), path, file.descriptor)
+        BackupTarget.undo.withLock { $0 = { file.remove() } }
     }
 
     /// Leaves nothing of an unfinished backup that could be taken for one.
@@ -88,28 +83,19 @@ final class BackupTarget {
     func finish() throws {
         if let rest = try sealer?.end() { try put(rest) }
         switch kind {
-        case .output: break
+        case .output:
+            // Standard output may be a file. Pipes, sockets and devices cannot be synced.
+            guard fsync(descriptor) == 0 || errno == EINVAL || errno == EROFS else { throw BackupFailure(name, errno) }
         case .command(let receiver):
             // The command has everything, so an interruption lets it go on.
             isOpen = false
             BackupTarget.undo.withLock { $0 = nil }
             try receiver.finish()
-        case .file(let path):
-            guard fsync(descriptor) == 0, rename(path + ".partial", path) == 0 else {
-                throw BackupFailure(path, errno)
-            }
+        case .file(let file):
+            try file.finish()
             isOpen = false
             BackupTarget.undo.withLock { $0 = nil }
             close(descriptor)
-            let slash = path.lastIndex(of: "/")
-            let parent = open(
-                slash.map { String(path[...$0]) } ?? ".",
-                O_RDONLY | O_DIRECTORY | O_CLOEXEC
-            )
-            if parent >= 0 {
-                fsync(parent)
-                close(parent)
-            }
         }
     }
 
@@ -167,7 +153,18 @@ struct BackupKeyOptions: ParsableArguments {
     )
     var keyFile: String?
 
-    func key() throws -> BackupKey? {
+    @Flag(name: .long, help: "Fail without a key, and refuse backups that are not encrypted.")
+    var requireEncryption = false
+
+    func load() throws -> BackupKeys {
+        let key = try key()
+        guard key != nil || !requireEncryption else {
+            throw BackupFailure("--require-encryption needs --key-file or $\(BackupKeyOptions.variable)")
+        }
+        return BackupKeys(key: key, isRequired: requireEncryption)
+    }
+
+    private func key() throws -> BackupKey? {
         let text: [UInt8]
         if let keyFile {
             do {
@@ -187,48 +184,6 @@ struct BackupKeyOptions: ParsableArguments {
             )
         }
         return key
-    }
-}
-
-extension BackupVerifier {
-    /// Reads a whole backup.
-    static func read(
-        _ path: String,
-        _ key: BackupKey?,
-        _ what: String,
-        _ body: (BackupPiece) throws -> Void = { _ in }
-    ) throws -> BackupVerifier {
-        let source = try BackupSource(path)
-        let verifier = try BackupVerifier()
-        var opener = BackupOpener(key)
-        let progress = BackupProgress(what)
-        defer { progress.end() }
-        do {
-            while case let bytes = try source.next(), !bytes.isEmpty {
-                try verifier.add(try opener.add(bytes), body)
-                progress.show(source.position, of: source.size)
-            }
-            try opener.end()
-            try verifier.end()
-        } catch {
-            throw BackupFailure("\(source.name): \(error)")
-        }
-        return verifier
-    }
-
-    /// Reads only the beginning of a backup.
-    static func header(of path: String, _ key: BackupKey?) throws -> BackupHeader {
-        let source = try BackupSource(path)
-        var (opener, reader) = (BackupOpener(key), BackupReader())
-        do {
-            while case let bytes = try source.next(), !bytes.isEmpty {
-                reader.add(try opener.add(bytes))
-                if case .header(let header)? = try reader.next() { return header }
-            }
-        } catch {
-            throw BackupFailure("\(path): \(error)")
-        }
-        throw BackupFailure("\(path): \(BackupDamage.notABackup)")
     }
 }
 

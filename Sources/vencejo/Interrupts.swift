@@ -7,7 +7,9 @@ enum Interrupts {
     private static let pipeEnd = Atomic<Int32>(-1)
 
     /// Handles both signals for the rest of the process. Must be called only once.
-    static func stream() -> AsyncStream<Int32> {
+    ///
+    /// - Parameter includingHangup: handles SIGHUP too, unless it is ignored, as under `nohup`.
+    static func stream(includingHangup: Bool = false) -> AsyncStream<Int32> {
         var ends: [Int32] = [-1, -1]
         precondition(pipe(&ends) == 0, "no descriptors left")
         for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
@@ -20,6 +22,8 @@ enum Interrupts {
         }
         signal(SIGINT, handler)
         signal(SIGTERM, handler)
+        // The default action is a null pointer.
+        if includingHangup, signal(SIGHUP, SIG_IGN) == nil { signal(SIGHUP, handler) }
         let reading = ends[0]
         return AsyncStream { continuation in
             BackgroundThread.detach {

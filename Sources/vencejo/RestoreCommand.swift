@@ -101,11 +101,11 @@ struct RestoreCommand: AsyncParsableCommand {
         configuration.nodes = loaded.nodes.map { $0.id == own.id ? own : $0 }
         let began = MonotonicClock.now()
         try DirectoryTree.make(own.dataDirectory)
-        let key = try keyOptions.key()
+        let key = try keyOptions.load()
         let restore = try NodeRestore(configuration: configuration, node: own.id)
         let report: NodeRestore.Report
         do {
-            for file in files { _ = try BackupVerifier.read(file, key, "restore") { try restore.take($0) } }
+            for file in files { try key.read(file, "restore") { try restore.take($0) } }
             report = try restore.finish(until: until.flatMap(UTCText.parse))
         } catch {
             restore.abandon()
@@ -145,7 +145,7 @@ struct RestoreCommand: AsyncParsableCommand {
             glob?.matches(room.bytes) == true && configuration.restoresTable(of: "\(room)")
         }
         do {
-            let key = try keyOptions.key()
+            let key = try keyOptions.load()
             try await RestoredNode.run(files, key, configuration, until: until, tables: isWanted, in: folder) { node in
                 var report = RestoreReport(node.report, isJSON: json)
                 defer { report.finish() }

@@ -43,7 +43,7 @@ struct RestoredNode: Sendable {
     /// Restores the backups in a new directory in `folder`, starts a node there, and calls `body`.
     static func run<Result>(
         _ files: [String],
-        _ key: BackupKey?,
+        _ key: BackupKeys,
         _ configuration: ClusterConfiguration,
         until: Timestamp?,
         tables: (RoomName) -> Bool,
@@ -60,7 +60,7 @@ struct RestoredNode: Sendable {
         let own = try alone(configuration, directory)
         let began = MonotonicClock.now()
         let restore = try NodeRestore(configuration: own, node: name, keepsRecords: false)
-        for file in files { _ = try BackupVerifier.read(file, key, "restore") { try restore.take($0) } }
+        for file in files { try key.read(file, "restore") { try restore.take($0) } }
         let report = try restore.finish(until: until, tables: tables)
         let restored = MonotonicClock.now()
         LogThreshold.set(.error)

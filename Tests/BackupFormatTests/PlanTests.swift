@@ -40,6 +40,28 @@ import Testing
 
     private static func names(_ plan: BackupPlan) -> [String]? { plan.parts.first?.content.files.map(\.name) }
 
+    @Test("a damaged snapshot gives way to an older one, and a damaged segment to another node's copy")
+    func damaged() {
+        func plan(without file: String, _ nodes: String...) -> BackupPlan {
+            BackupPlan(
+                Self.cut,
+                from: nodes.map { Self.source($0) },
+                without: [.init(node: "n2", group: .control, file: file)]
+            )
+        }
+        #expect(Self.names(plan(without: "40.snap", "n2"))?.first == "30.snap")
+        #expect(plan(without: "21.seg", "n2").missing == [.control])
+        #expect(plan(without: "21.seg", "n1", "n2").parts.map(\.node) == ["n1"])
+        #expect(plan(without: "51.seg", "n1", "n2").parts.map(\.node) == ["n2"])
+    }
+
+    @Test("a copy with a hole in its log is not taken")
+    func hole() {
+        var source = Self.source("n2")
+        source.checkpoint.groups[0].files.removeAll { $0.name == "31.seg" }
+        #expect(BackupPlan(Self.cut, from: [source]).missing == [.control])
+    }
+
     @Test("a group is taken with the newest snapshot before the cut, and the log up to it")
     func whole() {
         let plan = BackupPlan(Self.cut, from: [Self.source("n2")])

@@ -6,20 +6,67 @@ import Testing
     private static let hour: Timestamp = 3_600_000
 
     /// One backup an hour, named and numbered from 1 on. Of every `chain` backups, only the first is complete.
-    private static func rows(_ count: UInt64, chain: UInt64 = 1) -> [BackupRetention.Row] {
+    private static func rows(_ count: UInt64, chain: UInt64 = 1) -> [BackupCatalog.Row] {
         (1...count).map { number in
-            BackupRetention.Row(
-                name: "\(number)",
+            let cut = ClusterCut(
+                cluster: "shop",
+                time: 20_000 * 24 * hour + number * hour,
+                featureLevel: 4,
+                partitions: 0,
+                keyPartitions: 0,
+                groups: [GroupCut(group: .control, index: number, term: 1)],
+                leaders: ["n1"]
+            )
+            var header = BackupHeader(
                 id: number,
                 since: (number - 1) % chain == 0 ? nil : number - 1,
-                time: 20_000 * 24 * hour + number * hour
+                program: "",
+                cut: cut
             )
+            header.clusterID = "own"
+            return BackupCatalog.Row(name: "\(number)", header: header)
         }
     }
 
-    private static func kept(_ rows: [BackupRetention.Row], _ retention: BackupRetention) -> [UInt64] {
-        let expired = retention.expired(rows).map(\.id)
-        return rows.map(\.id).filter { !expired.contains($0) }
+    private static func kept(_ rows: [BackupCatalog.Row], _ retention: BackupRetention, damaged: [UInt64] = [])
+        -> [UInt64]
+    {
+        guard let latest = rows.max(by: { $0.header.id < $1.header.id }) else { return [] }
+        let expired = retention.expired(in: BackupCatalog(rows), latest: latest) { !damaged.contains($0.header.id) }
+        return rows.filter { !expired.contains($0) }.map(\.header.id)
+    }
+
+    @Test("backups of another cluster, without a cluster id, or from further on in the log are never deleted")
+    func foreign() {
+        var rows = Self.rows(5)
+        (rows[0].header.clusterID, rows[1].header.clusterID) = (nil, "other")
+        rows[2].header.cut.groups[0].index = 99
+        #expect(Self.kept(rows, BackupRetention(newest: 1, days: 0)) == [1, 2, 3, 5])
+    }
+
+    @Test("a backup that cannot be restored takes no other's place")
+    func damaged() {
+        let (rows, two) = (Self.rows(7, chain: 2), BackupRetention(newest: 2, days: 0))
+        #expect(Self.kept(rows, two) == [5, 6, 7])
+        #expect(Self.kept(rows, two, damaged: [5]) == [3, 4, 5, 6, 7])
+        #expect(Self.kept(rows.filter { $0.name != "5" }, two) == [3, 4, 6, 7])
+        #expect(Self.kept(rows, two, damaged: [7]) == Array(1...7))
+    }
+
+    @Test("whatever the clocks said, the newest backups and their chains stay", arguments: UInt64(1)...20)
+    func clocks(_ seed: UInt64) {
+        var (rows, random) = (Self.rows(12, chain: 5), Xoshiro256(seed: seed))
+        for row in rows.indices { rows[row].header.cut.time = random.below(1000) * Self.hour }
+        #expect(Self.kept(rows, BackupRetention(newest: 3, days: 0)) == Array(6...12))
+    }
+
+    @Test("a wrong date does not cost a day's backup")
+    func wrongDate() {
+        var (future, past) = (Self.rows(100), Self.rows(100))
+        future[9].header.cut.time *= 2
+        past[99].header.cut.time = 0
+        #expect(Self.kept(future, BackupRetention(newest: 1, days: 3)) == [10, 71, 95, 100])
+        #expect(Self.kept(past, BackupRetention(newest: 1, days: 3)) == [71, 95, 99, 100])
     }
 
     @Test("the newest backups stay, and the last one of each day")
@@ -29,7 +76,6 @@ import Testing
         #expect(Self.kept(rows, BackupRetention(newest: 2, days: 3)) == [71, 95, 99, 100])
         #expect(Self.kept(rows.reversed(), BackupRetention(newest: 2, days: 3)).sorted() == [71, 95, 99, 100])
         #expect(Self.kept(Array(rows.prefix(2)), BackupRetention(newest: 24, days: 7)) == [1, 2])
-        #expect(Self.kept([], BackupRetention(newest: 1, days: 1)).isEmpty)
     }
 
     @Test("what a kept backup continues stays, too")

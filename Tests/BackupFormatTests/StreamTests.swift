@@ -24,7 +24,8 @@ struct SampleBackup {
             groups: groups,
             leaders: groups.map { _ in "n1" }
         )
-        let header = BackupHeader(id: random.next() | 1, since: nil, program: "0.3.0", cut: cut)
+        var header = BackupHeader(id: random.next() | 1, since: nil, program: "0.3.0", cut: cut)
+        if seed % 2 == 0 { (header.clusterID, header.since, header.sinceTime) = ("9028e930-8ed5", 7, cut.time - 1) }
         add(.header(header), writer.header(header))
         for group in groups {
             let files = (0..<random.below(4)).map { number in
@@ -131,6 +132,18 @@ struct SampleBackup {
         read = manifest
         read.files.removeLast()
         #expect(throws: BackupDamage.self) { try manifest.check(read) }
+    }
+
+    @Test("a manifest that takes several pieces is read whole")
+    func longManifest() throws {
+        guard case .header(let header) = SampleBackup(seed: 1).pieces[0] else { return }
+        var writer = BackupWriter()
+        let start = writer.header(header)
+        for number in 0..<33_000 {
+            writer.endFile(LogFile(kind: .segment, name: "a.seg", bytes: number, first: 1, last: 1), digest: [1])
+        }
+        let isWhole = try SampleBackup.read(start + writer.end()) == [.header(header), .manifest(writer.manifest)]
+        #expect(isWhole)
     }
 
     @Test("what is no backup is refused at once")

@@ -124,23 +124,20 @@ extension RealProcesses {
         )
         func keep() async throws {
             try await Self.withNode { cluster, folder in
-                let first = cluster.directory + "/first.backup"
-                #expect(try await Self.backup(cluster, "--to", first).exit == .code(0))
-                let real = try BackupVerifier.header(of: first, nil)
-                // Only headers are read, so these stand for the backups of former days.
-                func plant(_ name: String, id: UInt64, since: UInt64? = nil, day: UInt64, of owner: String = "test")
-                    throws
-                {
-                    var header = BackupHeader(id: id, since: since, program: real.program, cut: real.cut)
-                    (header.cut.cluster, header.cut.time) = (owner, day * 86_400_000 + id)
-                    var writer = BackupWriter()
-                    try Data(writer.header(header)).write(to: URL(fileURLWithPath: "\(folder)/\(name).backup"))
+                // These stand for the backups of former days.
+                func plant(_ name: String, since: String? = nil, day: UInt64, of owner: String? = nil) async throws {
+                    let path = "\(folder)/\(name).backup"
+                    let base = since.map { ["--since", "\(folder)/\($0).backup"] } ?? []
+                    #expect(try await cluster.command(["backup", "--to", path] + base).exit == .code(0))
+                    try BackupFiles.rewrite(path) { header in
+                        (header.clusterID, header.cut.time) = (owner ?? header.clusterID, day * 86_400_000)
+                    }
                 }
-                try plant("a-old", id: 1, day: 1)
-                try plant("b-early", id: 2, day: 2)
-                try plant("c-whole", id: 3, day: 2)
-                try plant("d-log", id: 4, since: 3, day: 2)
-                try plant("e-other", id: 5, day: 1, of: "other")
+                try await plant("a-old", day: 1)
+                try await plant("b-early", day: 2)
+                try await plant("c-whole", day: 2)
+                try await plant("d-log", since: "c-whole", day: 2)
+                try await plant("e-other", day: 1, of: "other")
                 try Data("notes".utf8).write(to: URL(fileURLWithPath: folder + "/f-notes.backup"))
 
                 let daily = try await Self.backup(cluster, "--to", folder, "--keep", "1", "--keep-daily", "2")
@@ -148,8 +145,6 @@ extension RealProcesses {
                 let left = try Self.names(folder)
                 #expect(left.map { $0.prefix(1) } == ["c", "d", "e", "f", "t"], "\(left)")
 
-                // Names have seconds.
-                try await Task.sleep(for: .seconds(1))
                 let newest = try await Self.backup(cluster, "--to", folder, "--keep", "1")
                 let last = try Self.names(folder)
                 #expect(newest.exit == .code(0) && last.map { $0.prefix(1) } == ["e", "f", "t"], "\(newest)")

@@ -1,0 +1,78 @@
+import BackupFormat
+import Broker
+import LogFormat
+import Primitives
+
+/// Verifies every block of the files that a backup takes of one group, and notes what they say about time.
+package struct GroupVerifier {
+    private let content: GroupContent
+    /// Nil for the control group, whose entries have no time.
+    private let hasRooms: Bool?
+    private var current: (file: LogFile, scan: LogFileScan)?
+    /// The entry at the cut, once it was read.
+    package private(set) var lastEntry: Entry?
+    /// No moment before a partition's snapshot can be restored.
+    private(set) var snapshotTime: Timestamp?
+    /// The time of the partition's first entry that has one.
+    private(set) var firstTime: Timestamp?
+
+    /// - Parameter partitions: the number of partitions of rooms.
+    package init(_ content: GroupContent, partitions: Int) {
+        self.content = content
+        hasRooms = content.cut.group.partition.map { Int($0.rawValue) < partitions }
+    }
+
+    package mutating func begin(_ file: LogFile) throws(BackupDamage) {
+        assert(current == nil, "the file before has not ended")
+        let (group, incarnation) = (content.cut.group, content.incarnation)
+        guard file.first <= file.last else { throw .wrongFile("\(file.name) of \(group)", "it has no entries") }
+        let scan =
+            file.kind == .snapshot
+            ? LogFileScan(snapshot: file.last, group: group, incarnation: incarnation, size: file.bytes)
+            : LogFileScan(segment: file.first...file.last, group: group, incarnation: incarnation, size: file.bytes)
+        current = (file, scan)
+    }
+
+    package mutating func add(_ bytes: [UInt8]) throws(BackupDamage) {
+        guard case (let file, var scan)? = current.take() else { preconditionFailure("data without a file") }
+        do { try scan.add(bytes) { note($0, of: file) } } catch { throw damage(file, at: scan.offset, error) }
+        current = (file, scan)
+    }
+
+    package mutating func endFile() throws(BackupDamage) {
+        guard let (file, scan) = current.take() else { return }
+        do { try scan.end() } catch { throw damage(file, at: scan.offset, error) }
+        guard lastEntry.map({ $0.term == content.cut.term }) ?? true else {
+            throw .wrongFile("\(file.name) of \(content.cut.group)", "it has another entry at the backup's cut")
+        }
+    }
+
+    private func damage(_ file: LogFile, at offset: Int, _ error: DecodeError) -> BackupDamage {
+        .wrongFile("\(file.name) of \(content.cut.group)", "damaged at byte \(offset) of this file (\(error))")
+    }
+
+    private mutating func note(_ part: LogFileScan.Part, of file: LogFile) {
+        switch part {
+        case .entries(let entries):
+            // Later segments replace the entries behind `last`.
+            for entry in entries where entry.index <= file.last {
+                if entry.index == content.cut.index { lastEntry = entry }
+                guard hasRooms != nil, firstTime == nil, entry.kind == .command else { continue }
+                if let time = try? RestoredCluster.time(of: entry), time > 0 { firstTime = time }
+            }
+        case .state(let bytes):
+            guard let hasRooms, snapshotTime == nil else { return }
+            snapshotTime = GroupVerifier.time(ofSnapshot: bytes, hasRooms: hasRooms)
+        }
+    }
+
+    /// Reads the time from the beginning of a partition's state. It follows the format, for rooms the number of the
+    /// partition, and the last entry.
+    package static func time(ofSnapshot state: [UInt8], hasRooms: Bool) -> Timestamp {
+        state.dropFirst().withUnsafeBytes { raw in
+            var reader = ByteReader(raw)
+            for _ in 0..<(hasRooms ? 2 : 1) { _ = try? reader.readVarint() }
+            return (try? reader.readVarint()) ?? 0
+        }
+    }
+}

@@ -1,0 +1,132 @@
+import BackupFormat
+import Glibc
+import LogStorage
+import Node
+import Primitives
+
+/// A directory with backups, as one run of a command sees it. Each file is verified at most once.
+final class BackupDirectory {
+    static let suffix = ".backup"
+    /// With `--since last`, a full backup is taken when a chain spans this time.
+    private static let longestChain: Timestamp = 86_400_000
+
+    private let path: String
+    private let keys: BackupKeys
+    private var verified: [String: VerifiedBackup] = [:]
+    /// The files that could not be read. Each was reported.
+    private(set) var unreadable: Set<String> = []
+
+    /// Returns nil if there is no such directory.
+    init?(_ path: String, _ keys: BackupKeys) {
+        guard BackupDirectory.exists(path) else { return nil }
+        (self.path, self.keys) = (path, keys)
+    }
+
+    static func exists(_ path: String) -> Bool {
+        var information = stat()
+        return stat(path, &information) == 0 && information.st_mode & S_IFMT == S_IFDIR
+    }
+
+    /// Names sort by time.
+    static func name(of header: BackupHeader) -> String {
+        let time = UTCText.of(header.cut.time).filter { $0 != ":" && $0 != "-" }
+        let kind = header.since == nil ? "" : "-log"
+        return "\(header.cut.cluster)-\(time)\(kind)\(suffix)"
+    }
+
+    /// A path for a new backup. If another one has its second, it takes the next, so that names keep their order.
+    func newPath(for header: BackupHeader) -> String {
+        func path(_ time: Timestamp, since: UInt64?) -> String {
+            var named = header
+            (named.cut.time, named.since) = (time, since)
+            return "\(self.path)/\(BackupDirectory.name(of: named))"
+        }
+        var time = header.cut.time
+        while [nil, header.id].contains(where: { access(path(time, since: $0), F_OK) == 0 }) { time += 1000 }
+        return path(time, since: header.since)
+    }
+
+    /// Removes the unfinished files of backups that were killed.
+    func removeLeftovers() {
+        for name in (try? PosixDisk().list(path)) ?? []
+        where name.hasSuffix(BackupDirectory.suffix + PartialFile.suffix) {
+            if PartialFile.removeIfAbandoned("\(path)/\(name)") { Output.error("\(path)/\(name): deleted") }
+        }
+    }
+
+    /// Reads the headers of all backups.
+    func catalog() throws -> BackupCatalog {
+        let names = try PosixDisk().list(path).filter { $0.hasSuffix(BackupDirectory.suffix) }
+        return BackupCatalog(
+            names.compactMap { name in read(name) { .init(name: name, header: try keys.header(of: $0)) } }
+        )
+    }
+
+    /// Reads a whole backup. Returns nil if it is damaged.
+    func verify(_ row: BackupCatalog.Row) -> VerifiedBackup? {
+        if verified[row.name] == nil { verified[row.name] = read(row.name) { try keys.read($0, "check") } }
+        return verified[row.name]
+    }
+
+    private func read<Value>(_ name: String, _ body: (String) throws -> Value) -> Value? {
+        guard !unreadable.contains(name) else { return nil }
+        do {
+            return try body("\(path)/\(name)")
+        } catch {
+            Output.error("vencejo: \(error)")
+            unreadable.insert(name)
+            return nil
+        }
+    }
+
+    /// Returns the cluster's newest backup if its whole chain is intact. Nil: the next backup must be a full one.
+    func last(of cluster: String) throws -> VerifiedBackup? {
+        let catalog = try catalog()
+        guard let last = catalog.rows(of: cluster).last else {
+            return catalog.rows.isEmpty ? nil : restart("no backup in \(path) carries this cluster's id")
+        }
+        let chain = catalog.chain(endingWith: last)
+        guard chain[0].header.since == nil else { return restart("the backup before \(chain[0].name) is missing") }
+        let (begin, end) = (chain[0].header.cut.time, last.header.cut.time)
+        guard begin <= end, end - begin < BackupDirectory.longestChain else { return nil }
+        for row in chain {
+            if keys.key != nil, try !BackupKeys.isEncrypted("\(path)/\(row.name)") {
+                return restart("\(row.name) is not encrypted")
+            }
+            guard verify(row) != nil else { return restart("\(row.name) is damaged") }
+        }
+        return verify(last)
+    }
+
+    private func restart(_ reason: String) -> VerifiedBackup? {
+        BackupRun.announceFull(because: reason)
+        return nil
+    }
+
+    /// Deletes the backups that are no longer kept. Returns false if one cannot be deleted.
+    func thin(_ retention: BackupRetention, latest header: BackupHeader) throws -> Bool {
+        let catalog = try catalog()
+        guard let latest = catalog.rows.first(where: { $0.header.id == header.id }), verify(latest) != nil else {
+            throw BackupFailure("the new backup cannot be read back from \(path): check its disk")
+        }
+        let others = catalog.rows.filter {
+            $0.header.cut.cluster == header.cut.cluster && $0.header.clusterID != header.clusterID
+        }
+        if let first = others.first {
+            Output.error(
+                "vencejo: left alone: \(others.count) backups without this cluster's id, such as \(first.name). "
+                    + "Delete them when you no longer need them"
+            )
+        }
+        for row in retention.expired(in: catalog, latest: latest, isIntact: { verify($0) != nil }) {
+            let file = "\(path)/\(row.name)"
+            guard unlink(file) == 0 else {
+                // The next ones may be its base.
+                Output.error("vencejo: \(BackupFailure(file, errno))")
+                return false
+            }
+            Output.error("\(file): deleted")
+        }
+        return true
+    }
+}

@@ -1,0 +1,59 @@
+import BackupFormat
+import Node
+
+/// The operator's demands on encryption, and the reading of backups under them.
+struct BackupKeys: Sendable {
+    var key: BackupKey?
+    /// Backups that are not encrypted are refused.
+    var isRequired = false
+
+    /// Reads and verifies a whole backup.
+    ///
+    /// - Parameter what: the label of the progress line.
+    @discardableResult
+    func read(_ path: String, _ what: String, _ body: (BackupPiece) throws -> Void = { _ in }) throws -> VerifiedBackup
+    {
+        let source = try BackupSource(path)
+        let verifier = try BackupVerifier()
+        var opener = BackupOpener(key, requiresEncryption: isRequired)
+        let progress = BackupProgress(what)
+        let backup: VerifiedBackup
+        do {
+            defer { progress.end() }
+            while case let bytes = try source.next(), !bytes.isEmpty {
+                try verifier.add(try opener.add(bytes), body)
+                progress.show(source.position, of: source.size)
+            }
+            try opener.end()
+            backup = try verifier.end()
+        } catch {
+            throw BackupFailure("\(source.name): \(error)")
+        }
+        if key != nil, opener.isPlain {
+            Output.error(
+                "vencejo: warning: \(source.name) is not encrypted, so the key does not prove who wrote it. "
+                    + "--require-encryption refuses such files"
+            )
+        }
+        return backup
+    }
+
+    /// Reads only the beginning of a backup.
+    func header(of path: String) throws -> BackupHeader {
+        let source = try BackupSource(path)
+        var (opener, reader) = (BackupOpener(key, requiresEncryption: isRequired), BackupReader())
+        do {
+            while case let bytes = try source.next(), !bytes.isEmpty {
+                reader.add(try opener.add(bytes))
+                if case .header(let header)? = try reader.next() { return header }
+            }
+            try opener.end()
+            try reader.end()
+            throw BackupDamage.notABackup
+        } catch {
+            throw BackupFailure("\(path): \(error)")
+        }
+    }
+
+    static func isEncrypted(_ path: String) throws -> Bool { BackupOpener.isEncrypted(try BackupSource(path).next()) }
+}

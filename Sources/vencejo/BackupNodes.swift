@@ -1,0 +1,163 @@
+import Admin
+import BackupFormat
+import ClusterConfiguration
+import EventLoops
+import Node
+import Primitives
+
+/// The requests of a backup to the nodes of one cluster. `NodeBackup` answers them.
+struct BackupNodes: Sendable {
+    /// A node's copy of a file cannot be used.
+    struct BadCopy: Error, CustomStringConvertible {
+        var node: String
+        /// Nil if the node does not answer, so that none of its files can be used.
+        var file: (group: GroupID, name: String)?
+        var reason: String
+
+        var description: String { "\(node): \(reason)" }
+    }
+
+    /// The longest time between two requests for a part of a file.
+    private static let longestPause = Interval.milliseconds(100)
+
+    private let cluster: ClusterAdmin
+    let clusterID: String
+
+    init(_ configuration: ClusterConfiguration) async throws {
+        let cluster = await ClusterAdmin.open(configuration)
+        guard !cluster.doors.isEmpty else { throw await BackupNodes.silence(of: cluster) }
+        let ids = Set(cluster.doors.compactMap(\.report.clusterID)).sorted()
+        guard let id = ids.first else {
+            guard configuration.mode != .redis else { throw BackupFailure("nodes in Redis mode keep no data") }
+            throw BackupFailure("no node knows its cluster's id: the cluster has not formed, or is older than 0.3.0")
+        }
+        guard ids.count == 1 else {
+            throw BackupFailure(
+                "the nodes belong to different clusters (\(ids.joined(separator: ", "))): see vencejo status"
+            )
+        }
+        (self.cluster, clusterID) = (cluster, id)
+    }
+
+    /// Says why no admin port can be used.
+    static func silence(of cluster: ClusterAdmin) async -> BackupFailure {
+        let reasons = await cluster.survey().map { "\($0.node.id): \($0.reason)" }
+        let advice = ClusterAdmin.advice(cluster.configuration, reasons).map { ". \($0)" } ?? ""
+        return BackupFailure("no admin port can be used: \(reasons.joined(separator: "; "))\(advice)")
+    }
+
+    private func request(_ target: String, _ method: String = "POST", to node: String) async throws
+        -> HTTPExchange.Response
+    {
+        try await cluster.send("/backup/" + target, method: method, to: node, timeout: .seconds(15))
+    }
+
+    private static func reason(_ response: HTTPExchange.Response) -> String {
+        AdminRefusal(json: response.body)?.error ?? "status \(response.status)"
+    }
+
+    func cut() async throws -> ClusterCut {
+        var reasons: [String] = []
+        for door in cluster.doors where door.report.clusterID == clusterID {
+            let response = try await request("cut", to: door.name)
+            if response.status == 200 { return try ClusterCut(decoding: response.body) }
+            reasons.append("\(door.name): \(BackupNodes.reason(response))")
+            // Another node would say the same.
+            if response.status != 503 { break }
+        }
+        throw BackupFailure(reasons.joined(separator: "; "))
+    }
+
+    private func isDirect(_ node: String) -> Bool { cluster.doors.contains { $0.name == node } }
+
+    /// First the nodes whose admin ports are reached from here, and of these first the ones that lead fewest groups.
+    func preferred(for cut: ClusterCut) -> [String] {
+        let leaderships: [String: Int] = cut.leaders.reduce(into: [:]) { $0[$1, default: 0] += 1 }
+        func cost(_ name: String) -> (Int, Int, String) { (isDirect(name) ? 0 : 1, leaderships[name] ?? 0, name) }
+        return cluster.nodes.map(\.id).sorted { cost($0) < cost($1) }
+    }
+
+    /// - Parameter isIncrement: includes the log that the node only holds for backups.
+    func checkpoint(of node: String, _ id: UInt64, isIncrement: Bool) async -> Result<BackupPlan.Source, BadCopy> {
+        do {
+            // A follower learns a little later what is committed.
+            try await Task.sleep(for: .milliseconds(200))
+            for _ in 0..<600 {
+                let response = try await request("open?id=\(id)\(isIncrement ? "&held" : "")", to: node)
+                if response.status == 200 {
+                    guard try await cluster.status(of: node, timeout: .seconds(15)).clusterID == clusterID else {
+                        throw BackupFailure("it belongs to another cluster")
+                    }
+                    let checkpoint = try Checkpoint(decoding: response.body)
+                    return .success(BackupPlan.Source(node: node, isDirect: isDirect(node), checkpoint: checkpoint))
+                }
+                guard response.status == 503 else { throw BackupFailure(BackupNodes.reason(response)) }
+                try await Task.sleep(for: .milliseconds(100))
+            }
+            throw BackupFailure("its checkpoint has taken more than a minute")
+        } catch {
+            return .failure(BadCopy(node: node, reason: AdminClient.explain(error)))
+        }
+    }
+
+    /// Tells the nodes that their checkpoints are no longer needed.
+    ///
+    /// - Parameter stored: set if the backup is complete, so that the nodes need not hold the log before it.
+    func close(_ id: UInt64, except needed: Set<String> = [], stored: LogHold.Kind? = nil) async {
+        let target = "close?id=\(id)" + (stored.map { "&stored=\($0.rawValue)" } ?? "")
+        _ = await cluster.each { node in
+            if !needed.contains(node.id) { _ = try? await request(target, to: node.id) }
+        }
+    }
+
+    /// Reads a file of a checkpoint and verifies its blocks. Throws `BadCopy` if the node or its file is at fault.
+    ///
+    /// - Returns: the entry at the part's cut, if the file has it.
+    @discardableResult
+    func read(
+        _ file: LogFile,
+        of part: BackupPlan.Part,
+        _ id: UInt64,
+        _ body: ([UInt8]) throws -> Void = { _ in }
+    ) async throws -> Entry? {
+        var verifier = GroupVerifier(part.content, partitions: cluster.configuration.cluster.partitions)
+        do {
+            try verifier.begin(file)
+            for offset in stride(from: 0, to: file.bytes, by: BackupLimits.chunk) {
+                let asked = MonotonicClock.now()
+                let bytes = try await chunk(of: file, at: offset, part, id)
+                // The busier the node is, the longer it gets to serve its clients.
+                let pause = min(MonotonicClock.now() - asked, BackupNodes.longestPause)
+                try verifier.add(bytes)
+                try body(bytes)
+                try await Task.sleep(for: .nanoseconds(pause.nanoseconds))
+            }
+            try verifier.endFile()
+        } catch let damage as BackupDamage {
+            throw BadCopy(node: part.node, file: (part.content.cut.group, file.name), reason: "\(damage)")
+        }
+        return verifier.lastEntry
+    }
+
+    private func chunk(of file: LogFile, at offset: Int, _ part: BackupPlan.Part, _ id: UInt64) async throws -> [UInt8]
+    {
+        let group = part.content.cut.group
+        let target =
+            "read?id=\(id)&group=\(group.rawValue)&incarnation=\(part.content.incarnation)&file=\(file.name)"
+            + "&offset=\(offset)"
+        var failure = BadCopy(node: part.node, reason: "")
+        for _ in 0..<3 {
+            do {
+                let response = try await request(target, "GET", to: part.node)
+                let isRead = response.status == 200
+                if isRead, response.body.count == min(BackupLimits.chunk, file.bytes - offset) { return response.body }
+                failure.file = isRead || response.status == 500 ? (group, file.name) : nil
+                failure.reason = isRead ? "\(file.name) of \(group) has the wrong size" : BackupNodes.reason(response)
+            } catch {
+                failure = BadCopy(node: part.node, reason: AdminClient.explain(error))
+            }
+            try await Task.sleep(for: .milliseconds(200))
+        }
+        throw failure
+    }
+}
