@@ -62,8 +62,12 @@ struct AdminHandler: Sendable {
     }
 
     private static func need(_ target: String, isPost: Bool) -> AdminAccess.Right {
-        let inner = AdminDispatcher.forwarded(target)?.target ?? target
-        return AdminAccess.need(isPost: isPost, path: AdminDispatcher.parts(of: inner).path)
+        AdminAccess.need(isPost: isPost, path: path(of: target))
+    }
+
+    /// The path at the node that answers.
+    private static func path(of target: String) -> String {
+        AdminDispatcher.parts(of: AdminDispatcher.forwarded(target)?.target ?? target).path
     }
 
     private func answer(_ head: HTTPRequestHead, _ body: [UInt8], _ right: AdminAccess.Right) async -> AdminReply {
@@ -92,6 +96,11 @@ struct AdminHandler: Sendable {
         }
         let type = head.fields.text("content-type") ?? ""
         let request = AdminRequest(isPost: isPost, target: target, contentType: type, body: body)
-        return await dispatcher.answer(request)
+        var reply = await dispatcher.answer(request)
+        // Only this node knows who has asked, so it also redacts what other nodes answer.
+        if right == .monitor, AdminHandler.path(of: target) == "/health/cluster" {
+            reply.body = PublicStatus.redact(reply.body)
+        }
+        return reply
     }
 }

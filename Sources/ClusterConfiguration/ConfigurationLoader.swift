@@ -101,7 +101,7 @@ extension ClusterConfiguration {
                     SectionBinding.all.map { "[\($0.name)]" }
                     + ["[[node]]", "[[namespace]]", "[[role]]", "[[webhook]]", "[[mirror]]", "[[key_category]]"]
                     + ["[heartbeat.<name>]"]
-                problems.add(member.key, value: member.value, "unknown key; there are \(known.joined(separator: ", "))")
+                problems.add(member.key, "unknown key; there are \(known.joined(separator: ", "))")
             }
         }
         for index in nodes.indices where nodes[index].bind.isEmpty { nodes[index].bind = nodes[index].host }

@@ -84,7 +84,7 @@ extension ClusterConfiguration {
                 problems.add("\(name).name", value: .string(webhook.name), "may have letters, digits, -, _ and .")
             }
             check("\(name).name", "$webhook:" + webhook.name, isWritten: true)
-            if HTTPURL(webhook.url) == nil { problems.add("\(name).url", "must begin with https:// or http://") }
+            if HTTPURL(webhook.url) == nil { problems.add("\(name).url", URLSecrets.requirement(for: webhook.url)) }
             if room(of: webhook).isEmpty {
                 problems.add("\(name).room", "missing; name a room, or set lifecycle.room")
             } else if room(of: webhook).hasPrefix("$webhook:") {

@@ -1,90 +1,160 @@
+import Primitives
+import WebSocket
+
 extension ClusterConfiguration {
     /// Something that a careful operator would close before strangers can reach the cluster.
-    package struct Opening: Sendable, Equatable {
+    package struct Opening: Sendable, Hashable {
         /// The setting that closes it, e.g. `tls.required`.
         package let key: String
         /// Who may do what, and how to prevent it.
         package let advice: String
+
+        package init(_ key: String, _ advice: String) {
+            self.key = key
+            self.advice = advice
+        }
     }
 
-    /// What is open to strangers, in the order in which an operator would deal with it.
-    package var openings: [Opening] { accessOpenings + encryptionOpenings }
+    /// How strangers could get past the credentials of some listener, or read its traffic.
+    package var listenerOpenings: [Opening] {
+        let listeners = activeListeners
+        let all =
+            NodeListener.Audience.allCases.filter(listeners.map(\.audience).contains).flatMap(credentialOpenings)
+            + webhookOpenings + listeners.compactMap(plaintextOpening)
+        var seen: Set<Opening> = []
+        return all.filter { seen.insert($0).inserted }
+    }
 
-    private var accessOpenings: [Opening] {
-        var openings: [Opening] = []
-        func add(_ key: String, _ advice: String) { openings.append(Opening(key: key, advice: advice)) }
-        if mode == .cluster, cluster.secret.text == Cluster.sampleSecret || cluster.secret.isGuessable {
-            add("cluster.secret", "others can guess it and join as a node. Set one: openssl rand -hex 32")
+    private func credentialOpenings(of audience: NodeListener.Audience) -> [Opening] {
+        switch audience {
+        case .nodes:
+            cluster.secret.isEmpty
+                ? [Opening("cluster.secret", "anybody can join as a node. Set one: openssl rand -hex 32")]
+                : guessing("cluster.secret", cluster.secret, "join as a node")
+        case .webClients: identityOpenings + originOpenings + apiOpenings
+        case .redisClients: redisOpenings
+        case .operators: adminOpenings
         }
+    }
+
+    /// Nil unless the listener accepts unencrypted traffic from other machines.
+    func plaintextOpening(of listener: NodeListener) -> Opening? {
+        guard listener.isPublic else { return nil }
+        let risk = "others on the network can read"
+        switch listener.audience {
+        case .webClients, .redisClients:
+            guard !tls.isRequired else { return nil }
+            return Opening("tls.required", "\(risk) what clients send. Set it, with tls.certificates and tls.keys")
+        case .operators:
+            return admin.needsTLS ? nil : Opening("admin.tls", "\(risk) the password for the admin port. Set it")
+        case .nodes:
+            // Gossip is always encrypted.
+            guard listener.kind != .gossip, !mesh.isEncrypted, nodes.contains(where: { $0.machine != nodes[0].machine })
+            else { return nil }
+            return Opening(
+                "mesh.tls_certificate",
+                "\(risk) what nodes send each other. Set it, with mesh.tls_ca and mesh.tls_key"
+            )
+        }
+    }
+
+    private func guessing(_ key: String, _ secret: Secret, _ harm: String) -> [Opening] {
+        secret.isGuessable ? [Opening(key, "others can guess it and \(harm). Set one: openssl rand -hex 32")] : []
+    }
+
+    private var identityOpenings: [Opening] {
+        var openings = guessing("auth.token_secret", auth.tokenSecret, "sign tokens")
+        func add(_ key: String, _ advice: String) { openings.append(Opening(key, advice)) }
         if !auth.knowsUsers {
             add("auth.token_secret", "clients are whoever they say. Set a key for tokens, or auth.token_keys")
-        } else if auth.tokenSecret.isGuessable {
-            add("auth.token_secret", "others can guess it and sign tokens. Set one: openssl rand -hex 32")
         }
-        for namespace in namespaces {
-            let name = "namespace[prefix \(SettingText.quote(namespace.prefix))]"
-            if namespace.anonymousSubscribe {
-                add("\(name).anonymous_subscribe", "clients without a token may read these rooms. Set it to false")
-            }
-            if namespace.anonymousPublish {
-                add("\(name).anonymous_publish", "clients without a token may write to these rooms. Set it to false")
-            }
+        if !auth.tokenKeys.isEmpty, auth.tokenAudience.isEmpty {
+            add("auth.token_audience", "tokens that auth.token_keys sign for other applications are accepted. Set it")
         }
-        if auth.origins.isEmpty {
-            add("auth.origins", "every web page may connect as its visitor. List your pages")
+        if !auth.tokenKeys.isEmpty, auth.tokenIssuer.isEmpty {
+            add("auth.token_issuer", "tokens of every issuer that shares auth.token_keys are accepted. Set it")
         }
-        if auth.apiKey.isEmpty {
-            add("auth.api_key", "programs on a node's machine may publish, and so may the clients of a proxy there")
-        } else if auth.apiKey.isGuessable {
-            add("auth.api_key", "others can guess it and publish to every room. Set one: openssl rand -hex 32")
+        if let url = HTTPURL(auth.tokenKeys), !url.isSecure, !Node.isLoopback(url.host) {
+            add("auth.token_keys", "others on the network can substitute their own keys. Use https://")
         }
-        if resp.password.isEmpty, nodes.contains(where: { $0.respPort != 0 }) {
-            add("resp.password", "every Redis client may do everything. Set one, or resp_port = 0 for all nodes")
-        } else if resp.password.isGuessable, nodes.contains(where: { $0.respPort != 0 }) {
-            add("resp.password", "others can guess it and read and write every key. Set one: openssl rand -hex 32")
-        }
-        if !admin.isProtected, nodes.contains(where: { $0.adminPort != 0 }) {
-            add("admin.password", "whoever reaches the admin port may drain nodes and remove members")
-        } else if admin.password.isGuessable {
-            add("admin.password", "others can guess it, drain nodes and remove members. Set one: openssl rand -hex 32")
+        for network in gateway.trustedProxies where !auth.userHeader.isEmpty && Self.hasStrangers(network: network) {
+            add(
+                "gateway.trusted_proxies",
+                "anybody in \(network) can be any user through auth.user_header. List only your proxies"
+            )
         }
         return openings
     }
 
-    private var encryptionOpenings: [Opening] {
-        guard nodes.contains(where: { !$0.isLoopback }) else { return [] }
-        var openings: [Opening] = []
-        if !tls.isRequired {
-            openings.append(
-                Opening(
-                    key: "tls.required",
-                    advice: "others on the network can read what clients send. Set it, with tls.certificates and "
-                        + "tls.keys"
-                )
-            )
+    private var originOpenings: [Opening] {
+        guard !auth.origins.isEmpty else {
+            return [Opening("auth.origins", "every web page may connect as its visitor. List your pages")]
         }
-        if !Node.isLoopback(admin.host), !admin.needsTLS {
-            openings.append(
-                Opening(
-                    key: "admin.tls",
-                    advice: "others on the network can read the password for the admin port. Set it"
-                )
-            )
+        return auth.origins.filter(Self.hasStrangers(origin:)).map {
+            Opening("auth.origins", "\(SettingText.quote($0)) also matches other people's pages. List your pages")
         }
-        if mode == .cluster, !mesh.isEncrypted, Set(nodes.map(\.machine)).count > 1 {
-            openings.append(
-                Opening(
-                    key: "mesh.tls_certificate",
-                    advice: "others on the network can read what nodes send each other. Set it, with mesh.tls_ca and "
-                        + "mesh.tls_key"
-                )
-            )
+    }
+
+    private var apiOpenings: [Opening] {
+        guard auth.apiKey.isEmpty else { return guessing("auth.api_key", auth.apiKey, "publish to every room") }
+        let advice = "programs on a node's machine may publish, and so may the clients of a proxy there"
+        return [Opening("auth.api_key", advice)]
+    }
+
+    private var redisOpenings: [Opening] {
+        guard resp.password.isEmpty else { return guessing("resp.password", resp.password, "read and write every key") }
+        let ports = Set(activeListeners.filter { $0.audience == .redisClients }.map(\.kind.rawValue)).sorted()
+        let advice = "there is none for \(ports.joined(separator: ", ")). Set one, or set these ports to 0 on all nodes"
+        return [Opening("resp.password", advice)]
+    }
+
+    private var adminOpenings: [Opening] {
+        guard admin.isProtected else {
+            return [Opening("admin.password", "whoever reaches the admin port may drain nodes and remove members")]
         }
-        return openings
+        return guessing("admin.password", admin.password, "drain nodes and remove members")
+            + guessing("admin.read_password", admin.readPassword, "see the names of users, rooms and keys")
+    }
+
+    private var webhookOpenings: [Opening] {
+        webhooks.enumerated().flatMap { index, webhook in
+            webhook.secret.isEmpty
+                ? guessing("auth.webhook_secret", auth.webhookSecret, "forge webhooks")
+                : guessing("webhook[\(index)].secret", webhook.secret, "forge webhooks")
+        }
+    }
+
+    /// Whether anybody can get an origin that matches. Wildcards are safe in front of a domain only, and every
+    /// sandboxed frame has the origin `null`.
+    private static func hasStrangers(origin pattern: String) -> Bool {
+        let authority = pattern.firstRange(of: "://").map { pattern[$0.upperBound...] } ?? pattern[...]
+        let host = authority.prefix { $0 != ":" }
+        guard let wildcard = host.lastIndex(where: "*?".contains) else {
+            return pattern.lowercased() == "null" || !pattern.contains("://") && pattern.hasSuffix("*")
+        }
+        return host[wildcard...].count { $0 == "." } < 2
+    }
+
+    /// Whether a network has more public addresses than one site's proxies need.
+    private static func hasStrangers(network: String) -> Bool {
+        let parts = network.split(separator: "/")
+        guard parts.count == 2, let address = IPAddress(parts[0]), let bits = Int(parts[1]) else { return false }
+        let privateNetworks = [
+            ("10.0.0.0", 8), ("100.64.0.0", 10), ("127.0.0.0", 8), ("172.16.0.0", 12), ("192.168.0.0", 16),
+            ("fc00::", 7), ("fe80::", 10),
+        ]
+        let isPrivate = privateNetworks.contains { bits >= $1 && IPNetwork("\($0)/\($1)")?.contains(address) == true }
+        return !isPrivate && bits < (address.isVersion4 ? 24 : 48)
     }
 }
 
 extension Secret {
-    /// A program can try all texts of this length.
-    fileprivate var isGuessable: Bool { !isEmpty && text.utf8.count < 16 }
+    /// The secrets in the sample file and the documentation.
+    private static let published = [
+        ClusterConfiguration.Cluster.sampleSecret, "a-secret-for-trials-only", "for-operators-only", "a-long-password",
+    ]
+
+    fileprivate var isGuessable: Bool {
+        !isEmpty && (text.utf8.count < 16 || Set(text).count < 4 || Secret.published.contains { text.contains($0) })
+    }
 }

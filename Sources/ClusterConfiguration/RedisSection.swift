@@ -301,7 +301,7 @@ extension ClusterConfiguration.Redis {
                 ConfigurationProblem(
                     source: "environment",
                     keyPath: name,
-                    value: setting.isSecret ? nil : SettingText.quote(text),
+                    value: setting.isSecret ? nil : SettingText.quote(URLSecrets.hidden(inAny: text)),
                     reason: refusal.reason
                 )
             )

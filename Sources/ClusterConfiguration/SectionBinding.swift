@@ -78,13 +78,14 @@ struct SectionBinding: Sendable {
             let keyPath = "\(path).\(member.key)"
             guard let setting = settings.first(where: { $0.key == member.key }) else {
                 let known = settings.map(\.key).joined(separator: ", ")
-                problems.add(keyPath, value: member.value, "unknown key; [\(path)] has \(known)")
+                // Without the value, because the key may be a misspelt secret.
+                problems.add(keyPath, "unknown key; [\(path)] has \(known)")
                 continue
             }
             guard let refusal = setting.assign(member.value, &section) else { continue }
             problems.add(
                 refusal.subpath.isEmpty ? keyPath : "\(keyPath).\(refusal.subpath)",
-                value: setting.isSecret ? nil : refusal.value ?? member.value,
+                value: setting.isSecret ? nil : refusal.subpath.isEmpty ? member.value : refusal.value,
                 refusal.reason
             )
         }
@@ -115,7 +116,7 @@ struct OverrideVariable: Sendable {
                 return ConfigurationProblem(
                     source: "environment",
                     keyPath: name,
-                    value: setting.isSecret ? nil : SettingText.quote(text),
+                    value: setting.isSecret ? nil : SettingText.quote(URLSecrets.hidden(inAny: text)),
                     reason: refusal.reason
                 )
             }

@@ -366,11 +366,7 @@ extension Setting {
                 guard case .table(let members) = node else { return Refusal(reason: "must be a table of \(keys)") }
                 for member in members {
                     guard let setting = settings.first(where: { $0.key == member.key }) else {
-                        return Refusal(
-                            subpath: member.key,
-                            value: member.value,
-                            reason: "unknown key; this table has \(keys)"
-                        )
+                        return Refusal(subpath: member.key, reason: "unknown key; this table has \(keys)")
                     }
                     if let refusal = setting.assign(member.value, &section[keyPath: path]) {
                         return Refusal(subpath: member.key, value: member.value, reason: refusal.reason)

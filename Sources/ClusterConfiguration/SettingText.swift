@@ -110,7 +110,8 @@ extension TOMLNode {
     /// The value as TOML, shortened for error messages.
     var rendered: String {
         switch self {
-        case .string(let text): SettingText.quote(text.count > 80 ? String(text.prefix(80)) + "..." : text)
+        case .string(let text):
+            SettingText.quote(URLSecrets.hidden(inAny: text).prefix(80) + (text.count > 80 ? "..." : ""))
         case .integer(let number): String(number)
         case .float(let number): String(number)
         case .boolean(let flag): String(flag)

@@ -14,7 +14,9 @@ extension ClusterConfiguration {
     }
 
     /// One line `key = value` for each setting that is in force. Of secrets, they only show whether they are set.
-    package var lines: [String] {
+    package var lines: [String] { withoutURLSecrets.renderedLines }
+
+    private var renderedLines: [String] {
         func lines<Table>(_ tables: [Table], _ settings: [Setting<Table>], path: (Table) -> String) -> [String] {
             tables.flatMap { table in settings.map { $0.line(path(table), table) } }
         }

@@ -10,6 +10,7 @@ extension ClusterConfiguration {
         validateNodes(&problems)
         if reader == .node {
             validateExposure(&problems)
+            validateEncryption(&problems)
             validateWebhookSecrets(&problems)
         }
         validateHeartbeats(&problems)
@@ -83,12 +84,6 @@ extension ClusterConfiguration {
                     "already the directory of node[\(first)] on the same host"
                 )
             }
-            let used = [
-                ("gateway_port", node.gatewayPort), ("resp_port", node.respPort), ("mesh_port", node.meshPort),
-                ("admin_port", node.adminPort), ("cluster_port", node.clusterPort),
-                ("sentinel_port", node.sentinelPort), ("gossip_port", gossips ? node.gossipPort : 0),
-                ("resp_port + resp.replica_port_offset", replicaPort(of: node)),
-            ]
             if replicaPort(of: node) > 65535 {
                 problems.add(
                     "resp.replica_port_offset",
@@ -96,8 +91,8 @@ extension ClusterConfiguration {
                     "makes more than 65535 with node[\(index)].resp_port"
                 )
             }
-            for (key, port) in used where port != 0 {
-                let keyPath = "node[\(index)].\(key)"
+            for listener in listeners(of: node) {
+                let (keyPath, port) = ("node[\(index)].\(listener.kind.rawValue)", listener.port)
                 if let first = ports.updateValue(keyPath, forKey: "\(node.machine) \(port)") {
                     problems.add(keyPath, value: .integer(port), "already \(first) on the same host")
                 }
@@ -140,11 +135,24 @@ extension ClusterConfiguration {
             for namespace in namespaces where namespace.anonymousSubscribe || namespace.anonymousPublish {
                 let key = namespace.anonymousSubscribe ? "anonymous_subscribe" : "anonymous_publish"
                 problems.add(
-                    "namespace[prefix \(SettingText.quote(namespace.prefix))].\(key)",
+                    "\(namespace.keyPath).\(key)",
                     value: .boolean(true),
                     "must be false, because \(exposed); or set auth.allow_anonymous_on_public = true"
                 )
             }
+        }
+    }
+
+    private func validateEncryption(_ problems: inout ProblemList) {
+        guard auth.deniesByDefault, !tls.allowsPlaintext else { return }
+        var reported: Set<String> = []
+        for listener in activeListeners where listener.audience != .nodes {
+            guard let key = plaintextOpening(of: listener)?.key, reported.insert(key).inserted else { continue }
+            problems.add(
+                key,
+                "must be true, because auth.default_access is \"deny\" and \(listener.kind.rawValue) listens on "
+                    + "\(listener.host); behind a proxy that terminates TLS, set tls.allow_plaintext = true"
+            )
         }
     }
 
@@ -169,7 +177,7 @@ extension ClusterConfiguration {
 
     private func validateNamespaces(_ problems: inout ProblemList) {
         for (index, namespace) in namespaces.enumerated() {
-            let name = "namespace[prefix \(SettingText.quote(namespace.prefix))]"
+            let name = namespace.keyPath
             if index > 0, namespaces[index - 1].prefix == namespace.prefix {
                 problems.add("\(name).prefix", "there are two of it")
             }
@@ -223,7 +231,7 @@ extension ClusterConfiguration {
         }
         for (name, url) in [("auth.connect_url", auth.connectURL), ("gateway.rpc_url", gateway.rpcURL)]
         where !url.isEmpty && HTTPURL(url) == nil {
-            problems.add(name, value: .string(url), "must begin with https:// or http://")
+            problems.add(name, value: .string(URLSecrets.hidden(in: url)), URLSecrets.requirement(for: url))
         }
         var routingKeys: Set<String> = []
         for (key, url) in gateway.routes {
@@ -234,7 +242,7 @@ extension ClusterConfiguration {
             }
         }
         if auth.tokenKeys.contains("://"), HTTPURL(auth.tokenKeys) == nil {
-            problems.add("auth.token_keys", value: .string(auth.tokenKeys), "must begin with https:// or http://")
+            problems.add("auth.token_keys", value: .string(auth.tokenKeys), URLSecrets.requirement(for: auth.tokenKeys))
         }
         if !auth.userHeader.isEmpty, gateway.takesProxyHeaders {
             problems.add("auth.user_header", "does not work with gateway.proxy_protocol, because clients can write it")
@@ -408,10 +416,16 @@ extension ClusterConfiguration {
                 ("subscribe_roles", namespace.subscribeRoles), ("publish_roles", namespace.publishRoles),
             ] where !roles.isEmpty && !roles.contains(Namespace.anonymousRole) {
                 warnings.append(
-                    "namespace[prefix \(SettingText.quote(namespace.prefix))].\(key): clients have no tokens "
+                    "\(namespace.keyPath).\(key): clients have no tokens "
                         + "(auth.token_secret, auth.token_keys), so that nobody has one of these roles"
                 )
             }
+        }
+        if let node = nodes.first(where: locksDefaultRedisUser) {
+            warnings.append(
+                "resp.password is empty, and node \(node.id) listens on \(node.bind) for Redis clients: it only serves "
+                    + "users made by ACL SETUSER. Set a password, or set cluster_port and sentinel_port to 0"
+            )
         }
         if auth.allowAnonymousOnPublic, nodes.contains(where: { !$0.isLoopback }),
             namespaces.contains(where: { $0.anonymousSubscribe || $0.anonymousPublish })

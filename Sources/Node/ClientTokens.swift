@@ -118,7 +118,8 @@ final class ClientTokens: Sendable {
 extension HTTPClient.Response {
     fileprivate func text() throws -> String {
         guard status == 200 else {
-            let redirect = location.map { ", a redirect to \($0.prefix(200)), which is not followed" } ?? ""
+            let redirect =
+                location.map { ", a redirect to \(URLSecrets.hidden(in: $0).prefix(200)), which is not followed" } ?? ""
             throw HTTPClient.Failure("the address has answered \(status)\(redirect)")
         }
         return try ClusterConfiguration.decodeText(body, from: "the answer")
@@ -143,7 +144,7 @@ extension ClusterConfiguration.Auth {
                 roles: tokenRoles
             )
         } catch {
-            throw .tokens("auth.token_keys: \(tokenKeys): \(error)")
+            throw .tokens("auth.token_keys: \(URLSecrets.hidden(inAny: tokenKeys)): \(error)")
         }
     }
 }

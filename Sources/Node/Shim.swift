@@ -122,6 +122,8 @@ final class Shim: Sendable {
         var settings = RESPSettings()
         let resp = configuration.resp
         settings.password = Array(resp.password.text.utf8)
+        settings.locksDefaultUser = configuration.locksDefaultRedisUser(of: own)
+        settings.restrictsDefaultUser = configuration.auth.deniesByDefault
         settings.maxClients = resp.maxClients
         settings.queryBuffer = resp.queryBuffer
         settings.request.bulk = resp.maxBulk

@@ -18,13 +18,9 @@ struct ShimListeners: Sendable {
         let (configuration, own) = (setup.configuration, setup.own)
         var all = ShimListeners(shards)
         guard !shards.isEmpty else { return all }
-        let faces: [(RESPFace, Int, String)] = [
-            (.standalone, own.respPort, "Redis clients"),
-            (.cluster, own.clusterPort, "clients of a Redis Cluster"),
-            (.sentinel, own.sentinelPort, "clients of Redis Sentinels"),
-            (.replica, configuration.replicaPort(of: own), "clients of Redis replicas"),
-        ]
-        for (face, port, what) in faces where port != 0 {
+        for configured in configuration.listeners(of: own) {
+            guard let (face, what) = face(of: configured.kind) else { continue }
+            let port = configured.port
             let settings = RESPListenerSettings(
                 face: face,
                 port: port,
@@ -54,6 +50,16 @@ struct ShimListeners: Sendable {
             }
         }
         return all
+    }
+
+    private static func face(of kind: NodeListener.Kind) -> (RESPFace, clients: String)? {
+        switch kind {
+        case .redis: (.standalone, "Redis clients")
+        case .redisCluster: (.cluster, "clients of a Redis Cluster")
+        case .sentinel: (.sentinel, "clients of Redis Sentinels")
+        case .redisReplica: (.replica, "clients of Redis replicas")
+        case .gateway, .mesh, .gossip, .admin: nil
+        }
     }
 
     /// Closes the listeners and all connections.

@@ -17,8 +17,7 @@ extension RESPConnection {
         let command = table.commands[row]
         if command.flags.contains(.admin) || command.name == "quit" { return }
         if command.name == "reset", client.has(.monitor) { return }
-        let open = ["auth": 1, "hello": 1, "acl": 2][command.name] ?? .max
-        let words = arguments.enumerated().map { $0 < open ? RESPConnection.quoted($1) : "\"(redacted)\"" }
+        let words = CommandSecrets.redacted(arguments).map(RESPConnection.quoted)
         showMonitors("\(client.database) \(client.address)", words)
     }
 

@@ -15,7 +15,7 @@ extension RESPConnection {
                 id: 0,
                 time: shard.wall / 1000,
                 microseconds: microseconds,
-                arguments: arguments,
+                arguments: CommandSecrets.redacted(arguments),
                 address: client.address,
                 name: client.name
             )

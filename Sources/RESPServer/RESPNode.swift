@@ -54,10 +54,7 @@ package final class RESPNode: Sendable {
     package init(settings: RESPSettings, actions: RESPActions, now: Instant, wall: Timestamp) {
         self.actions = actions
         started = now
-        let password =
-            settings.password.isEmpty
-            ? "nopass" : "#" + String(decoding: actions.digest(settings.password), as: UTF8.self)
-        let initial = RedisUser(RedisUser.defaultName, text: Array("on \(password) ~* &* +@all".utf8))
+        let initial = RedisUser(defaultUserOf: settings, digest: actions.digest)
         state = RankedLock(
             .registry,
             State(settings: settings, users: UserTable(initial: initial), statisticsReset: wall)

@@ -40,6 +40,10 @@ package struct RESPSettings: Sendable {
 
     /// The password of the default user, until `ACL SETUSER` changes that user. If it is empty, clients need none.
     package var password: [UInt8] = []
+    /// Without a password, nobody can log in as that user instead.
+    package var locksDefaultUser = false
+    /// That user lacks the commands that erase, list or watch all keys, or reconfigure the node.
+    package var restrictsDefaultUser = false
     /// Refusals that ACL LOG keeps (`acllog-max-len`).
     package var accessLogLength = 128
 

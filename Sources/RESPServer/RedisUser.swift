@@ -49,6 +49,21 @@ final class RedisUser: Sendable {
         self.init(name, rules)
     }
 
+    /// The user `default`, until `ACL SETUSER` changes it.
+    convenience init(defaultUserOf settings: RESPSettings, digest: ([UInt8]) -> [UInt8]) {
+        var text = Array("on ~* &* +@all".utf8)
+        if !settings.password.isEmpty {
+            text += Array(" #".utf8) + digest(settings.password)
+        } else if !settings.locksDefaultUser {
+            text += " nopass".utf8
+        }
+        // Not all of @dangerous: client libraries need INFO, ROLE and SENTINEL, and somebody has to create users.
+        if settings.restrictsDefaultUser {
+            text += " -flushall -flushdb -swapdb -keys -config -debug -shutdown -monitor".utf8
+        }
+        self.init(RedisUser.defaultName, text: text)
+    }
+
     /// For example `+get` or `-get`. An unknown category that is taken away may have commands that exist here.
     private static func isAboutCommand(_ rule: [UInt8]) -> Bool {
         rule.first == UInt8(ascii: "+")

@@ -55,7 +55,11 @@ struct ConfigCommand: AsyncParsableCommand {
         }
 
         private func listOpenings(_ configuration: ClusterConfiguration) throws {
-            let openings = configuration.openings.filter { !accept.contains($0.key) }
+            let report = ProductionReport(configuration)
+            for finding in report.recommendations where !accept.contains(finding.key) {
+                Output.line("recommended: \(finding.key): \(finding.advice)")
+            }
+            let openings = report.openings.filter { !accept.contains($0.key) }
             guard !openings.isEmpty else { return Output.line("Nothing is open to strangers.") }
             for opening in openings { Output.line("open: \(opening.key): \(opening.advice)") }
             throw ExitCode.failure

@@ -15,7 +15,7 @@ struct TokenCommand: ParsableCommand {
             """
     )
 
-    @Option(help: "The user's name. Without it, the client is nobody in particular.") var user: String?
+    @Option(help: "The user's name. Without it, the client is a guest.") var user: String?
     @Option(name: .customLong("role"), help: "A role of the client. Can be repeated.") var roles: [String] = []
     @Option(name: .customLong("room"), help: "A room that the client is in from the start. Can be repeated.")
     var rooms: [String] = []

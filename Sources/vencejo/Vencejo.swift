@@ -19,7 +19,7 @@ struct Vencejo: AsyncParsableCommand {
             ClientsCommand.self, RevokeCommand.self, AuditCommand.self,
             KeysCommand.self, TokenCommand.self, ImportCommand.self, BackupCommand.self, RestoreCommand.self,
             RecoverCommand.self, TakeoverCommand.self, LogCommand.self,
-            ConfigCommand.self,
+            ConfigCommand.self, ExplainCommand.self,
         ]
     )
 }

@@ -22,7 +22,7 @@ import Testing
     }
 
     @Test("a cluster that is closed to strangers has nothing open")
-    func closed() { #expect(configuration().openings == []) }
+    func closed() { #expect(configuration().listenerOpenings == []) }
 
     @Test("each thing that is open is named by the setting that closes it")
     func open() {
@@ -39,16 +39,66 @@ import Testing
             ("tls.required", { $0.tls.isRequired = false }),
             ("mesh.tls_certificate", { $0.mesh.tlsCertificate = "" }),
         ]
-        for (key, change) in changes { #expect(configuration(change).openings.map(\.key) == [key]) }
-        let namespaces = configuration { configuration in
-            var namespace = ClusterConfiguration.Namespace()
-            namespace.prefix = "news:"
-            namespace.anonymousSubscribe = true
-            namespace.anonymousPublish = true
-            configuration.namespaces = [namespace]
+        for (key, change) in changes { #expect(configuration(change).listenerOpenings.map(\.key) == [key]) }
+    }
+
+    @Test("every Redis port needs the password, and locks the default user without it")
+    func redisPorts() {
+        for port in [\ClusterConfiguration.Node.respPort, \.clusterPort, \.sentinelPort] {
+            var open = configuration { $0.resp.password = Secret("") }
+            for index in open.nodes.indices { open.nodes[index].respPort = 0 }
+            #expect(open.listenerOpenings == [])
+            open.nodes[1][keyPath: port] = 7079
+            #expect(open.listenerOpenings.map(\.key) == ["resp.password"])
+            #expect(open.nodes.map(open.locksDefaultRedisUser) == [false, true])
         }
-        let keys = ["anonymous_subscribe", "anonymous_publish"].map { #"namespace[prefix "news:"].\#($0)"# }
-        #expect(namespaces.openings.map(\.key) == keys)
+    }
+
+    @Test("an admin port beyond loopback needs TLS, wherever the other ports listen")
+    func publicAdminPort() {
+        let open = configuration { ($0.nodes, $0.admin.host) = ([ClusterConfiguration.Node()], "0.0.0.0") }
+        #expect(open.listenerOpenings.map(\.key) == ["admin.tls"])
+    }
+
+    @Test("settings that are present but protect nothing are named")
+    func ineffective() {
+        func keys(_ change: (inout ClusterConfiguration) -> Void) -> [String] {
+            configuration(change).listenerOpenings.map(\.key)
+        }
+        #expect(keys { $0.admin.readPassword = Secret("a") } == ["admin.read_password"])
+        #expect(keys { $0.auth.tokenSecret = Secret("a-secret-for-trials-only") } == ["auth.token_secret"])
+        #expect(keys { $0.auth.apiKey = ClusterConfiguration().cluster.secret } == ["auth.api_key"])
+        #expect(keys { $0.auth.tokenKeys = "keys.pem" } == ["auth.token_audience", "auth.token_issuer"])
+        #expect(keys { $0.auth.tokenKeys = "http://idp.example/keys" }.contains("auth.token_keys"))
+        for origin in ["*", "https://*", "https:*", "https://*.org", "*example.org", "https://example.org*", "null"] {
+            #expect(keys { $0.auth.origins.append(origin) } == ["auth.origins"], "\(origin)")
+        }
+        #expect(keys { $0.auth.origins = ["https://*.example.org", "*://example.org", "http://localhost:*"] } == [])
+        func trusting(_ network: String) -> [String] {
+            keys { ($0.auth.userHeader, $0.gateway.trustedProxies) = ("X-User", [network]) }
+        }
+        for network in ["0.0.0.0/0", "::/0", "128.0.0.0/1", "10.0.0.0/7"] {
+            #expect(trusting(network) == ["gateway.trusted_proxies"], "\(network)")
+        }
+        #expect(["10.0.0.0/8", "192.0.2.0/28", "::1"].flatMap(trusting) == [])
+    }
+
+    @Test("with access denied by default, a public node needs TLS unless plaintext is allowed")
+    func denyNeedsTLS() throws {
+        func load(_ more: String) throws(ConfigurationError) {
+            let text = """
+                cluster.secret = "0123456789abcdef"
+                node = [{ id = "a", data_dir = "d", host = "192.0.2.1", resp_port = 0 }]
+                \(more)
+                """
+            _ = try ClusterConfiguration.load(text: text, path: "c", environment: [:])
+        }
+        let deny = "auth.default_access = \"deny\"\n"
+        try load("")
+        try load(deny + "tls.allow_plaintext = true")
+        try load(deny + #"tls = { certificates = ["a.crt"], keys = ["a.key"], required = true }"#)
+        let error = #expect(throws: ConfigurationError.self) { try load(deny) }
+        #expect(error?.problems.map(\.keyPath) == ["tls.required"])
     }
 
     @Test("nodes that only their own machine reaches need no encryption")
@@ -58,7 +108,7 @@ import Testing
             configuration.tls.isRequired = false
             configuration.mesh.tlsCertificate = ""
         }
-        #expect(local.openings == [])
+        #expect(local.listenerOpenings == [])
     }
 
     @Test("a secret with quotation marks or blanks around it is named, because nobody else has these")

@@ -20,7 +20,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
             ("mode = \"cluster\"", "mode = \"kluster\"", "cluster.mode = \"kluster\": must be one of \"cluster\", "),
             ("mode = \"cluster\"", "mode = 3", "cluster.mode = 3: must be one of"),
             ("mode = \"cluster\"", "mode = \"redis\"", "cluster.mode = \"redis\": say backplane = \"redis\" instead"),
-            ("name = \"vencejo\"", "nam = \"v\"", "cluster.nam = \"v\": unknown key; [cluster] has name, id, mode,"),
+            ("name = \"vencejo\"", "nam = \"v\"", "cluster.nam: unknown key; [cluster] has name, id, mode,"),
             ("name = \"vencejo\"", "name = \"a\\nb\"", "cluster.name = \"a\\nb\": must be 1...64 bytes of text"),
             ("partitions = 64", "partitions = 65", "cluster.partitions = 65: must be a power of two"),
             ("partitions = 64", "partitions = 32768", "cluster.partitions = 32768: must be 1...16384"),
@@ -60,7 +60,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
             ("time = \"7d\"", "time = \"7x\"", ".retention.time = \"7x\": must be a duration such as \"5s\""),
             (
                 "time = \"7d\"", "tim = \"7d\"",
-                ".retention.tim = \"7d\": unknown key; this table has time, count, bytes"
+                ".retention.tim: unknown key; this table has time, count, bytes"
             ),
             (
                 "message_ttl = \"60s\"", "retention = { count = 5 }",
@@ -72,16 +72,16 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
             ("# token_cookie = \"\"", "token_cookie = \"session\"", "auth.origins: missing; with auth.token_cookie"),
             ("stage = \"connect\"", "stage = \"upgrade\"", "auth.stage = \"upgrade\": needs auth.token_secret"),
             ("sync = \"always\"", "sync = \"often\"", "log.sync = \"often\": must be one of \"always\", \"everysec\""),
-            ("sync = \"always\"", "sync_guaranteed = \"always\"", "log.sync_guaranteed = \"always\": unknown key"),
+            ("sync = \"always\"", "sync_guaranteed = \"always\"", "log.sync_guaranteed: unknown key"),
             (
                 "# force_push_join_leave = false", "force_push_join_leave = true",
                 "namespace[prefix \"\"].force_push_join_leave: needs join_leave = true"
             ),
-            ("# compression = false", "history = 3", ".history = 3: unknown key"),
-            ("ack_window = 256", "ack_timeout = \"30s\"", "limits.ack_timeout = \"30s\": unknown key"),
+            ("# compression = false", "history = 3", ".history: unknown key"),
+            ("ack_window = 256", "ack_timeout = \"30s\"", "limits.ack_timeout: unknown key"),
             (
                 "broadcast_room = \"ws_broadcast\"", "accept_rate = 1",
-                "gateway.accept_rate = 1: unknown key; [gateway] has listen_backlog, broadcast_room"
+                "gateway.accept_rate: unknown key; [gateway] has listen_backlog, broadcast_room"
             ),
             (
                 "room_name_bytes = 255", "room_name_bytes = 8",
@@ -112,7 +112,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
             ("suspect_ms = 400", "suspect_ms = 150", "liveness.suspect_ms = 150: must be at least 2 x liveness.keepal"),
             ("error_ratio = 0.001", "error_ratio = 1.5", "slo.error_ratio = 1.5: must be 0.0...1.0"),
             ("error_ratio = 0.001", "error_ratio = 2020-01-01", "slo.error_ratio = 2020-01-01: must be a number"),
-            ("[slo]", "[slow]", "slow = a table: unknown key; there are [cluster], "),
+            ("[slo]", "[slow]", "slow: unknown key; there are [cluster], "),
             (
                 "allow_anonymous_on_public = false", "allow_anonymous_on_public = 0",
                 "_public = 0: must be true or false"

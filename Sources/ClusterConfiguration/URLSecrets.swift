@@ -1,0 +1,41 @@
+/// Keeps credentials in URLs out of messages. It also works on malformed URLs, which are the ones that errors show.
+package enum URLSecrets {
+    /// Segments of a path with this length are taken for tokens, as in the webhooks of chat services.
+    private static let tokenLength = 20
+
+    /// Replaces the user and password, the query, and tokens in the path with `...`.
+    package static func hidden(in url: String) -> String {
+        let end = url.firstIndex(where: "?#".contains) ?? url.endIndex
+        let start = url[..<end].prefix { $0 != "@" }.firstRange(of: "://")?.upperBound ?? url.startIndex
+        // The question mark may be part of a password.
+        guard !url[end...].contains("@") else { return url[..<start] + "..." }
+        let at = url.lastIndex(of: "@")
+        let parts = url[(at ?? start)..<end].split(separator: "/", omittingEmptySubsequences: false)
+        let shown = parts.enumerated().map { $0 > 0 && $1.count >= tokenLength ? "..." : String($1) }
+        let query = end < url.endIndex ? "\(url[end])..." : ""
+        return "\(url[..<start])\(at == nil ? "" : "...")\(shown.joined(separator: "/"))\(query)"
+    }
+
+    /// The same for a value that may be something else, such as the path of a file.
+    package static func hidden(inAny text: String) -> String {
+        text.contains("://") || text.drop { $0 != ":" }.contains("@") ? hidden(in: text) : text
+    }
+
+    /// What to tell somebody whose URL was refused.
+    static func requirement(for url: String) -> String {
+        "must begin with https:// or http://" + (url.contains("@") ? ", and have no user or password" : "")
+    }
+}
+
+extension ClusterConfiguration {
+    /// A copy for printing.
+    var withoutURLSecrets: ClusterConfiguration {
+        var shown = self
+        shown.auth.connectURL = URLSecrets.hidden(in: auth.connectURL)
+        shown.auth.tokenKeys = URLSecrets.hidden(inAny: auth.tokenKeys)
+        shown.gateway.rpcURL = URLSecrets.hidden(in: gateway.rpcURL)
+        shown.gateway.rpcRoutes = gateway.rpcRoutes.map(URLSecrets.hidden(in:))
+        for index in webhooks.indices { shown.webhooks[index].url = URLSecrets.hidden(in: webhooks[index].url) }
+        return shown
+    }
+}

@@ -1,0 +1,89 @@
+import Access
+import ClusterConfiguration
+
+/// The findings of `vencejo config check --production`. It learns which rooms are open by asking the access function
+/// on behalf of a guest, and of a user without roles.
+package struct ProductionReport {
+    package typealias Finding = ClusterConfiguration.Opening
+    private typealias Namespace = ClusterConfiguration.Namespace
+
+    private let configuration: ClusterConfiguration
+    private let access: ConfiguredAccess
+
+    package init(_ configuration: ClusterConfiguration) {
+        self.configuration = configuration
+        access = ConfiguredAccess(configuration)
+    }
+
+    /// What strangers can do. The check fails if there is anything.
+    package var openings: [Finding] {
+        let special = Dictionary(grouping: specialRooms) { configuration.namespace(for: $0.name.utf8).prefix }
+        return configuration.listenerOpenings
+            + configuration.namespaces.flatMap { namespace in
+                [Action.read, .publish].compactMap { opening($0, namespace, special[namespace.prefix] ?? []) }
+            }
+    }
+
+    /// What keeps clients that are admitted from harming each other.
+    package var recommendations: [Finding] {
+        var findings: [Finding] = []
+        func add(_ key: String, _ advice: String) { findings.append(Finding(key, advice)) }
+        if !configuration.auth.deniesByDefault {
+            add("auth.default_access", "set it to \"deny\", so that a namespace without roles is closed")
+        }
+        for namespace in configuration.namespaces where namespace.deliveryClass != .bestEffort {
+            let room = ProductionReport.room(in: namespace)
+            let readers = [Identity(), Identity(provenUser: "reader", reading: room)]
+            guard readers.contains(where: { access.explain($0, .shareCursor, room).isAllowed }) else { continue }
+            add(
+                namespace.roles(for: .shareCursor).key,
+                "any reader can move a shared cursor, so that workers miss messages. List the workers' roles"
+            )
+        }
+        if configuration.admin.roomMetrics > 0 {
+            add("admin.room_metrics", "/metrics names the largest rooms without a password. Set it to 0")
+        }
+        return findings
+    }
+
+    private func opening(
+        _ action: Action,
+        _ namespace: Namespace,
+        _ special: [(name: String, label: String)]
+    ) -> Finding? {
+        let rest = namespace.prefix.isEmpty ? "all rooms outside of other namespaces" : "the rooms of this namespace"
+        let rooms = [(name: ProductionReport.room(in: namespace), label: rest)] + special
+        let verb = action == .publish ? "publish to" : "read"
+        for stranger in [Identity()] + (configuration.auth.knowsUsers ? [Identity(provenUser: "\0")] : []) {
+            let open = rooms.filter { access.explain(stranger, action, $0.name).isAllowed }
+            guard let first = open.first else { continue }
+            let what = "\(verb) \(open.map(\.label).joined(separator: ", "))"
+            guard stranger.isGuest else {
+                return Finding(namespace.roles(for: action).key, "any token may \(what). List the roles that may")
+            }
+            let key = access.explain(stranger, action, first.name).rule
+            return Finding(key, "clients without a token may \(what). Set it to false")
+        }
+        return nil
+    }
+
+    /// A room that stands for its namespace. No longer prefix matches, since prefixes have no control characters, and
+    /// the final `#` leaves it without owners wherever a client could do that.
+    private static func room(in namespace: Namespace) -> String { namespace.prefix + "\u{1f}#" }
+
+    /// Rooms that the nodes fill or forward themselves, and that are easily overlooked.
+    private var specialRooms: [(name: String, label: String)] {
+        var rooms = [
+            (configuration.gateway.broadcastRoom, "every connection is in it"),
+            (configuration.lifecycle.room, "lifecycle events"),
+        ]
+        rooms += configuration.mirrors.map { ($0.room, "a mirror of keys") }
+        rooms += configuration.namespaces.map { ($0.deadLetterRoom, "dead letters") }
+        rooms += configuration.webhooks.map { ($0.room, "sent to a webhook") }
+        if configuration.mode != .redis, configuration.keys.partitions > 0, configuration.resp.channelPrefix.isEmpty {
+            rooms += ["__keyspace@0__:*", "__keyevent@0__:*"].map { ($0, "key events") }
+        }
+        var seen: Set = [""]
+        return rooms.filter { seen.insert($0.0).inserted }.map { ($0, "\(SettingText.quote($0)) (\($1))") }
+    }
+}

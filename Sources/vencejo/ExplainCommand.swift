@@ -1,0 +1,73 @@
+import ArgumentParser
+import ClientProtocol
+import ClusterConfiguration
+import Node
+
+/// `vencejo explain`.
+struct ExplainCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "explain",
+        abstract: "Say whether a client may do something in a room, and by which rule; exit 1 if it may not.",
+        discussion: """
+            Needs the nodes' configuration and environment, but no running cluster. Without options, the client has \
+            no token. Example: vencejo explain publish acme:chat --user ann --role acme
+            """
+    )
+
+    @Argument(help: "What the client asks for.") var action: AccessExplanation.Request
+    @Argument(help: "The name of the room.") var room: String
+    @Option(help: "The client's token, for a connection or a subscription; - reads it from standard input.")
+    var token: String?
+    @Option(help: "Instead of a token: the user that it would name.") var user: String?
+    @Option(name: .customLong("role"), help: "A role of that user. Can be repeated.") var roles: [String] = []
+    @Flag(help: "The client is a backend with auth.api_key.") var backend = false
+    @Flag(help: "Print the answer as JSON.") var json = false
+    @OptionGroup var configurationOptions: ConfigurationOptions
+
+    func validate() throws {
+        if [token != nil, user != nil, backend].count(where: { $0 }) > 1 {
+            throw ValidationError("give only one of --token, --user and --backend")
+        }
+        if !roles.isEmpty, user == nil { throw ValidationError("--role needs --user") }
+    }
+
+    func run() async throws {
+        let configuration = try configurationOptions.load()
+        let limit = configuration.limits.roomNameBytes
+        guard (1...limit).contains(room.utf8.count), room.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7F }) else {
+            throw ValidationError("a room's name has 1 to \(limit) bytes and no control characters")
+        }
+        let answer: AccessExplanation
+        do {
+            answer = try await AccessExplanation.explain(action, in: room, by: readClient(), configuration)
+        } catch let error as NodeError {
+            Output.error("vencejo: \(error)")
+            throw ExitCode(78)
+        }
+        if json {
+            Output.line(ExplainCommand.json(answer))
+        } else {
+            Output.line("\(answer.isAllowed ? "allowed" : "denied") by \(answer.rule): \(answer.reason)")
+            for note in answer.notes { Output.line("note: \(note)") }
+        }
+        if !answer.isAllowed { throw ExitCode.failure }
+    }
+
+    private func readClient() -> AccessExplanation.Client {
+        if let token { return .token(token == "-" ? readLine() ?? "" : token) }
+        if let user { return .user(user, roles: roles) }
+        return backend ? .backend : .anonymous
+    }
+
+    private static func json(_ answer: AccessExplanation) -> String {
+        func quoted(_ text: String) -> String {
+            var out: [UInt8] = []
+            JSONWriter.append(text: text, to: &out)
+            return String(decoding: out, as: UTF8.self)
+        }
+        return #"{"allowed":\#(answer.isAllowed),"rule":\#(quoted(answer.rule)),"reason":\#(quoted(answer.reason)),"#
+            + #""notes":[\#(answer.notes.map(quoted).joined(separator: ","))]}"#
+    }
+}
+
+extension AccessExplanation.Request: ExpressibleByArgument {}
