@@ -137,6 +137,8 @@ package enum NodeError: Error, CustomStringConvertible {
     case shortLog(group: GroupID, entry: LogIndex)
     case listen(what: String, host: String, port: Int, reason: String)
     case withoutRedis
+    /// The node is to run in Redis mode, and a cluster has taken over the rooms.
+    case takenOver(evidence: String, key: String)
     /// TLS cannot use a file of the `[mesh]` section.
     case meshTLS(key: String, path: String, reason: String)
     /// Links cannot switch to or from TLS while a node runs.
@@ -150,6 +152,8 @@ package enum NodeError: Error, CustomStringConvertible {
 
     /// The exit status of a node that does not belong to its cluster any more. Starting it again would not help.
     package static let leftStatus: Int32 = 3
+    /// The exit status of a node whose configuration has to change first.
+    package static let configurationStatus: Int32 = 78
 
     package var description: String {
         switch self {
@@ -194,6 +198,11 @@ package enum NodeError: Error, CustomStringConvertible {
         case .meshTLSMode:
             "mesh.tls_certificate: links begin to speak TLS, and end to, when all nodes are stopped and started again"
         case .tokens(let reason), .certificates(let reason), .audit(let reason): reason
+        case .takenOver(let evidence, let key):
+            "it is configured for Redis mode, but \(evidence) says that a cluster has taken over the rooms, and would "
+                + "never get this node's messages. Set cluster.backplane = \"cluster\", and remove REDIS_ENABLED and "
+                + "VENCEJO_CLUSTER_BACKPLANE from the environment. To give up the cluster and return to Redis, stop "
+                + "all nodes, move their data directories away and delete the key \(key)"
         case .withoutRedis:
             "cluster.backplane = \"redis\" (or REDIS_ENABLED) needs the Redis adapter, and this program was built "
                 + "without it (VENCEJO_WITHOUT_REDIS)"

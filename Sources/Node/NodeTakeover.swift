@@ -2,6 +2,7 @@ import Admin
 import Broker
 import EventLoops
 import Hubs
+import LogStorage
 import Logging
 import NIOCore
 import Primitives
@@ -17,6 +18,7 @@ final class NodeTakeover: @unchecked Sendable {
 
     private let setup: NodeSetup
     private let records: NodeRecords
+    private let writer: LogWriter
     private let inboxes: ShardInboxes
     private let events: EventLog
     private var follower: TakeoverFollower
@@ -44,6 +46,7 @@ final class NodeTakeover: @unchecked Sendable {
     ) {
         self.setup = setup
         self.records = records
+        writer = storage.writer
         self.inboxes = inboxes
         self.events = events
         let isJoining = storage.members == nil && !setup.join.isEmpty
@@ -94,7 +97,8 @@ final class NodeTakeover: @unchecked Sendable {
 
     private func tell(_ route: RoomRoute, at now: Instant) {
         told = route
-        if route == .cluster, redis != nil {
+        if route == .cluster, let redis {
+            TakeoverFence(setup).raise(redis, writer)
             disconnectAt = now + NodeTakeover.lingering
             events.append(kind: "redis", "the cluster has taken over the rooms")
             setup.logger.notice("the cluster has taken over the rooms")

@@ -7,6 +7,8 @@ struct RunningParts {
         case doors
         /// Stops after the clients have gone, so that operators can watch the drain.
         case admin
+        /// The watch for a takeover, in Redis mode.
+        case fence
         /// The connections to an external Redis, in Redis mode.
         case redis
         case mesh

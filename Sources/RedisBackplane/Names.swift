@@ -83,6 +83,9 @@ package struct RedisNames: Sendable {
 
     package func node(_ name: String) -> [UInt8] { start + Array("node:\(name)".utf8) }
 
+    /// Exists once a cluster has taken over the rooms.
+    package var takeover: [UInt8] { start + Array("taken-over".utf8) }
+
     /// The consumer group of a named consumer.
     package static func group(_ consumer: [UInt8]) -> [UInt8] { Array("consumer:".utf8) + consumer }
 }

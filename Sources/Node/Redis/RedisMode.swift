@@ -14,6 +14,8 @@ extension NodeService {
     /// runs on shard 0.
     static func startRedisMode(_ setup: NodeSetup, _ parts: inout RunningParts) async throws -> NodeBackplane {
         let (configuration, logger) = (setup.configuration, setup.logger)
+        let fence = TakeoverFence(setup)
+        try fence.checkDirectory()
         for warning in NodeWarnings.atStart(configuration, knowsCluster: true) { logger.warning("\(warning)") }
         // The node stores nothing, so it needs no lasting identity.
         let identity = NodeID(try SecureRandom.number() | 1 << 63)
@@ -60,6 +62,8 @@ extension NodeService {
                 }
             }.get()
         }
+        let watch = try await fence.watch(bridge)
+        parts.add(.fence) { watch.cancel() }
         let names = RedisNames(prefix: configuration.redis.channelPrefix, broadcastRoom: "")
         let peers = RedisSessionPeers(bridge: bridge, names: names, node: setup.own.id, identity: identity.rawValue)
         let sessions = ClusterSessions(setup, identity: "\(identity)", runtimes.map(\.gateway), peers)

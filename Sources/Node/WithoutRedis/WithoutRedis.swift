@@ -2,6 +2,7 @@ import Admin
 import ClusterConfiguration
 import EventLoops
 import Hubs
+import LogStorage
 
 /// Replaces the Redis adapter in a build without it (see Package.swift). It has no instances.
 enum RedisBridge: Sendable {
@@ -32,6 +33,13 @@ extension NodeService {
         if setup.configuration.redisEnabled { throw NodeError.withoutRedis }
         return nil
     }
+}
+
+/// No takeover can finish without the adapter.
+struct TakeoverFence {
+    init(_ setup: NodeSetup) {}
+
+    func raise(_ redis: RedisBridge, _ writer: LogWriter) {}
 }
 
 /// Rooms in a Redis cannot be read either.
