@@ -37,6 +37,9 @@ package struct AdminDispatcher: Sendable {
     /// Answers the request on this node.
     package func answerHere(_ request: AdminRequest) async -> AdminReply {
         let (path, parameters) = AdminDispatcher.parts(of: request.target)
+        if let reason = routes.waitingReason, path != "/health/live", path != "/health/ready" {
+            return refusal(503, await reason())
+        }
         if path == "/gossip/keys", let keys = routes.gossipKeys {
             return request.isPost ? await change(request, keys) : keyring(await keys(.list))
         }

@@ -35,6 +35,8 @@ package struct AdminRoutes: Sendable {
     package var clients: (@Sendable (_ disconnects: Bool, [String: String]) async -> CommandOutcome)?
     /// Answers `/sessions/<method>`, this node's part of a call about connections. Returns nil for a wrong one.
     package var sessions: (@Sendable (_ method: String, _ body: [UInt8]) async -> [UInt8]?)?
+    /// Why the node takes no part in its cluster yet. If set, it answers everything but liveness and readiness.
+    private(set) var waitingReason: (@Sendable () async -> String)?
 
     package init(
         node: String,
@@ -65,6 +67,26 @@ package struct AdminRoutes: Sendable {
         self.control = control
         self.pass = pass
     }
+
+    /// The routes of a node that waits for other nodes: it is alive, and refuses everything else with `reason`.
+    package init(node: String, waitingBecause reason: @escaping @Sendable () async -> String) {
+        self.init(
+            node: node,
+            metrics: { "" },
+            live: { .healthy },
+            ready: { .unhealthy(await reason()) },
+            cluster: { (false, "") },
+            redis: { "" },
+            status: { "" },
+            drain: { _ in .unavailable(await reason()) },
+            undrain: { .unavailable(await reason()) },
+            pass: { _, _ in AdminReply(refusing: 503, await reason(), by: node) }
+        )
+        waitingReason = reason
+    }
+
+    /// How the reason of a waiting node begins.
+    package static func waiting(_ node: String) -> String { "\(node) is waiting" }
 
     /// The answer to `/health/redis` if Redis is disabled. In standalone mode it has the text that existing monitors
     /// expect.

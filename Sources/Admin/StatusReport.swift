@@ -244,6 +244,8 @@ package struct StatusReport: Codable, Sendable {
     package var health: Health?
     package var degraded: Bool
     package var diskHealthy: Bool
+    /// `slow`, `full` or `lost`. Nil if the disk is healthy, and before version 0.4.0.
+    package var diskProblem: String?
     package var controlLeader: String?
     package var placementEpoch: UInt64
     /// The feature level that the cluster has agreed on. Nil from programs that do not know feature levels.

@@ -53,6 +53,8 @@ package struct Introduction: Equatable, Sendable {
 ///   every other member: its original may still be running, and two nodes with one identity would vote twice. And a
 ///   node that was alone in its cluster, but has others in its file, first asks these whether they belong to another
 ///   cluster. Example: three nodes were tried out one by one, and are then started as a cluster.
+/// - A copy that an operator has declared a move needs only a majority, none of which knows its original or a later
+///   state of it.
 /// - A disk that was restored block by block looks like the original, but other members know better (`DiskMark`). If
 ///   one of them says so, the directory counts as a copy. After a start of its machine, a node waits a moment for them.
 package struct ClusterSearch: Sendable {
@@ -92,6 +94,8 @@ package struct ClusterSearch: Sendable {
     private let witnessesDeadline: Instant
     /// What another node has said that shows that the disk went back in time.
     package private(set) var loss: String?
+    /// From when on a majority is enough for a copy. Nil unless an operator has declared it a move.
+    private var moveDeadline: Instant?
     private var met: [NodeID: Met] = [:]
     private var refusal: String?
     /// Since when, and until when, other nodes said that this node's identity is in use.
@@ -152,6 +156,12 @@ package struct ClusterSearch: Sendable {
         loss = loss ?? reason
     }
 
+    /// An operator says that the copy is complete, and that its original is off. Members that are up get a moment to
+    /// object.
+    package mutating func declareMove(at now: Instant) {
+        moveDeadline = moveDeadline ?? now + ClusterSearch.witnessesPatience
+    }
+
     /// Another node has refused a link.
     package mutating func refused(_ reason: String, at now: Instant) {
         if reason.contains(ClusterSearch.running) {
@@ -193,12 +203,18 @@ package struct ClusterSearch: Sendable {
         case .member(let others, let isCopy, let isAlone):
             if isCopy || (now < witnessesDeadline && !isAlone) {
                 let missing = others.filter { met[$0.key] == nil }.map(\.value).sorted()
-                return missing.isEmpty ? .enter : .wait(missing)
+                let hasMajority = 2 * missing.count <= others.count
+                return missing.isEmpty || (hasMajority && isMoveUndisputed(at: now)) ? .enter : .wait(missing)
             }
             guard isAlone, now < deadline else { return .enter }
             let missing = listed.filter { name in !met.values.contains { $0.name == name } }
             return missing.isEmpty ? .enter : .wait(missing)
         }
+    }
+
+    private func isMoveUndisputed(at now: Instant) -> Bool {
+        guard let moveDeadline, now >= moveDeadline, loss == nil else { return false }
+        return inUse.map { now - $0.last >= ClusterSearch.lingering } ?? true
     }
 
     private var founding: Step {

@@ -34,6 +34,7 @@ package final class Mesh: @unchecked Sendable {
     private let port: Int
     private let logger: Logger
     private let admit: (Hello) -> String?
+    private let dismiss: (Hello) -> String?
     private let onEvent: (MeshEvent) -> Void
     let witness: (any MeshWitness)?
     /// What `tell` was given last.
@@ -63,6 +64,11 @@ package final class Mesh: @unchecked Sendable {
 
     /// The bit of `Hello.features` with which a node says that it dials all others.
     package static let asking: UInt64 = 1 << 8
+    /// The bit with which a node says that it may dial out of turn, only to hear whether it was dismissed.
+    private static let inquiring: UInt64 = 1 << 10
+    /// From then on, this node does so. Nil: never.
+    private var inquiresFrom: Instant?
+    private static let outOfTurn = "the smaller name dials"
 
     /// Handshakes that ended with a refusal, a timeout or invalid data.
     package private(set) var failedHandshakes: UInt64 = 0
@@ -74,6 +80,7 @@ package final class Mesh: @unchecked Sendable {
     ///   - peers: the other nodes. An element with this node's own name is ignored.
     ///   - admit: called with the hello of a peer that has proven that it knows the secret. Returns a reason to refuse
     ///     it, or nil. May be called more than once per link.
+    ///   - dismiss: returns the reason if the cluster has given up this peer for good. It outranks all other refusals.
     ///   - witness: keeps the marks of other nodes, and judges what they have kept of this one.
     ///   - onEvent: called with all events, in order. It may call `send`, but not `stop`.
     package init(
@@ -85,6 +92,7 @@ package final class Mesh: @unchecked Sendable {
         settings: MeshSettings = MeshSettings(),
         logger: Logger,
         admit: @escaping (Hello) -> String? = { _ in nil },
+        dismiss: @escaping (Hello) -> String? = { _ in nil },
         witness: (any MeshWitness)? = nil,
         onEvent: @escaping (MeshEvent) -> Void
     ) {
@@ -95,6 +103,7 @@ package final class Mesh: @unchecked Sendable {
         self.settings = settings
         self.logger = logger
         self.admit = admit
+        self.dismiss = dismiss
         self.witness = witness
         self.onEvent = onEvent
         self.peers = peers.filter { $0.name != identity.name }
@@ -163,8 +172,9 @@ package final class Mesh: @unchecked Sendable {
             peers[index].link?.reset("the node does not belong to the cluster any more")
         }
         for index in peers.indices where !peers[index].isGone {
-            guard isDialler(to: peers[index].peer.name) || dialsAllFrom.map({ $0 <= now }) ?? false else { continue }
-            if peers[index].link == nil && !peers[index].isDialling && peers[index].nextDial <= now { dial(index) }
+            if peers[index].link == nil && !peers[index].isDialling && peers[index].nextDial <= now && mayDial(index) {
+                dial(index)
+            }
         }
     }
 
@@ -202,6 +212,10 @@ package final class Mesh: @unchecked Sendable {
         identity.features = features
         dialsAllFrom = dialsAll ? dialsAllFrom ?? MonotonicClock.now() + Mesh.courtesy : nil
     }
+
+    /// Also dials the peers that should dial this node, as long as they never have. A peer that has dismissed this node
+    /// would not dial it, and says so when it is asked. Must be called on the shard's loop.
+    package func inquire(after delay: Interval) { inquiresFrom = MonotonicClock.now() + delay }
 
     /// Changes the certificates for new links. Must be called on the shard's loop.
     package func use(_ tls: TLSContext?) { settings.tls = tls }
@@ -284,6 +298,13 @@ package final class Mesh: @unchecked Sendable {
         identity.name.utf8.lexicographicallyPrecedes(name.utf8)
     }
 
+    private func mayDial(_ index: Int) -> Bool {
+        guard peers[index].peer.port != 0 else { return false }
+        if isDialler(to: peers[index].peer.name) || dialsAllFrom ?? .distantFuture <= now { return true }
+        // A node that dials all others hears of a dismissal anyway.
+        return dialsAllFrom == nil && peers[index].statistics.connects == 0 && inquiresFrom ?? .distantFuture <= now
+    }
+
     func peerIndex(named name: String) -> Int? { peers.firstIndex { $0.peer.name == name && !$0.isGone } }
 
     private func dial(_ index: Int) {
@@ -359,7 +380,8 @@ package final class Mesh: @unchecked Sendable {
             name: identity.name,
             node: identity.node,
             incarnation: identity.incarnation,
-            features: identity.features | (witness == nil ? 0 : MarkFrame.feature),
+            features: identity.features | (witness == nil ? 0 : MarkFrame.feature)
+                | (inquiresFrom == nil ? 0 : Mesh.inquiring),
             nonce: nonce
         )
     }
@@ -380,8 +402,10 @@ package final class Mesh: @unchecked Sendable {
             return "identity \(hello.node) is this node's own: a data directory was copied"
         }
         // Who waits for this node gets an answer, even if this node cannot dial it.
-        if link.role == .acceptor && isDialler(to: hello.name) && hello.features & Mesh.asking == 0 {
-            return "of '\(hello.name)' and '\(identity.name)' the smaller name dials"
+        if link.role == .acceptor && isDialler(to: hello.name) && hello.features & Mesh.asking == 0
+            && dismiss(hello) == nil
+        {
+            return "of '\(hello.name)' and '\(identity.name)' \(Mesh.outOfTurn)"
         }
         return nil
     }
@@ -389,6 +413,7 @@ package final class Mesh: @unchecked Sendable {
     /// Returns why a peer that has proven the secret is refused, or nil if its link may replace an older one.
     func objectionToProven(_ link: MeshLink) -> String? {
         guard let hello = link.peer else { return "no hello" }
+        if let dismissal = dismiss(hello) { return dismissal }
         let linked = peers.lazy.compactMap(\.link).map { (process: $0.process, heard: $0.lastMessage) }
         let objection = duplicates.objection(
             to: DuplicateCheck.Process(
@@ -439,14 +464,18 @@ package final class Mesh: @unchecked Sendable {
         handshakes.removeAll { $0 === link }
         if link.role == .dialler, let index = link.expected { dialEnded(index) }
         guard !isStopped else { return }
-        failedHandshakes += 1
         let reason = link.reason ?? "no reason"
+        let isInquiry = link.role == .dialler ? inquiresFrom != nil : (link.peer?.features ?? 0) & Mesh.inquiring != 0
+        if isInquiry, reason.hasSuffix(Mesh.outOfTurn) { return }
+        failedHandshakes += 1
         guard link.isRefusal, refusalBudget > 0 else {
             logger.debug("handshake failed", metadata: ["address": "\(link.address)", "reason": "\(reason)"])
             return
         }
         refusalBudget -= 1
         logger.warning("handshake refused", metadata: ["address": "\(link.address)", "reason": "\(reason)"])
-        onEvent(.refused(address: link.address, reason: reason, isStranger: link.isStranger))
+        // What a dismissed node holds against this one must not stop it.
+        let isVoid = link.peer.flatMap(dismiss).map { $0 != reason } ?? false
+        onEvent(.refused(address: link.address, reason: reason, isStranger: link.isStranger || isVoid))
     }
 }

@@ -43,6 +43,7 @@ package struct MeshIdentity: Sendable {
 package struct MeshPeer: Equatable, Sendable {
     package var name: String
     package var host: String
+    /// 0 if the address is unknown. The peer is not dialled then, but may dial.
     package var port: Int
     /// The current identity of the node with this name, if known. A link to a node with another identity is closed.
     package var node: NodeID?

@@ -22,8 +22,7 @@ final class ClusterMembers: @unchecked Sendable {
 
     private let own: NodeID
     private let known: RankedLock<Known>
-    /// The nodes in cluster.toml.
-    private let listed: [ClusterConfiguration.Node]
+    private let addresses: MemberAddresses
     /// The node was started with `--join`, so whoever its gossip finds is meant to be in its cluster.
     private let hasSeeds: Bool
     /// Nil in standalone mode.
@@ -52,7 +51,7 @@ final class ClusterMembers: @unchecked Sendable {
     ) {
         own = storage.identity.node
         known = RankedLock(.registry, Known(list: list))
-        listed = setup.configuration.nodes
+        addresses = storage.addresses
         hasSeeds = !setup.join.isEmpty
         self.mesh = mesh
         writer = storage.writer
@@ -157,7 +156,9 @@ final class ClusterMembers: @unchecked Sendable {
     private func lookForStrangers(_ seen: [Member], _ list: MemberList) {
         var strangers = known.withLock { $0.strangers }
         let before = strangers.names
-        strangers.see(seen, list, at: MonotonicClock.now()) { name in hasSeeds || listed.contains { $0.id == name } }
+        strangers.see(seen, list, at: MonotonicClock.now()) { name in
+            hasSeeds || addresses.listed.contains { $0.id == name }
+        }
         known.withLock { [strangers] in $0.strangers = strangers }
         guard strangers.names != before, let problem = Strangers.problem(strangers.names, own: name(of: own)) else {
             return
@@ -180,7 +181,7 @@ final class ClusterMembers: @unchecked Sendable {
     private func setPeers(_ list: MemberList) {
         // Nodes that were given up are dialled too, so that they learn that they are refused. They may be waiting for
         // this node to dial.
-        let peers = list.meshPeers(seen: seen, listed: listed) + returned
+        let peers = addresses.meshPeers(list, seen: seen) + returned
         guard peers != self.peers else { return }
         self.peers = peers
         mesh?.links.setPeers(peers)

@@ -1,5 +1,4 @@
 import Broker
-import CFileBirth
 import Glibc
 import LogStorage
 import Primitives
@@ -30,28 +29,30 @@ struct DirectoryRecord: Equatable, Sendable {
     /// The file by which an operator says that the directory was restored.
     static let restoredFile = "RESTORED"
 
-    /// The record for a start on `directory`, and what shows that it is not the one that `former` describes.
+    /// The record for a start on `directory`, and what shows that it is not the one that `former` describes. A mere
+    /// copy is not distrusted yet, because an operator may still declare it a move (`DeclaredMove`).
     ///
     /// - Parameter lax: the logs that are not always synced before they are acknowledged.
     static func begin(
         _ directory: String,
         after former: DirectoryRecord?,
         lax: LogDoubt
-    ) -> (record: DirectoryRecord, sign: String?) {
-        let (lock, boot) = (FileBirth(directory + "/LOCK") ?? FileBirth(), FileBirth.bootID())
+    ) throws(FileBirth.Failure) -> (record: DirectoryRecord, sign: String?) {
+        let (lock, boot) = (try FileBirth(directory + "/LOCK") ?? FileBirth(), bootID())
         guard var record = former else { return (DirectoryRecord(lock: lock, boot: boot), nil) }
+        let isRestored = try FileBirth("\(directory)/\(restoredFile)") != nil
         var sign: String?
         if lock.isOther(than: record.lock) {
             sign = "it is a copy"
-        } else if DirectorySeal(directory).isBroken {
+        } else if try DirectorySeal(directory).isBroken {
             sign = "its files were written over"
-        } else if FileBirth("\(directory)/\(restoredFile)") != nil {
+        } else if isRestored {
             sign = "the file \(restoredFile) says so"
         } else if record.isUnconfirmed {
             sign = "an earlier start has found that"
         }
         if !record.isClean, record.boot != boot { record.doubt = max(record.doubt, lax) }
-        if sign != nil { record.distrust() }
+        if isRestored || record.isUnconfirmed { record.distrust() }
         record.boot = boot
         record.isClean = false
         return (record, sign)
@@ -67,10 +68,14 @@ struct DirectoryRecord: Equatable, Sendable {
     static func removeSigns(in directory: String) {
         unlink("\(directory)/\(restoredFile)")
         DirectorySeal(directory).reset()
+        DeclaredMove(directory).remove()
     }
 
     static func load<D: Disk>(from store: LogStore<D>) throws -> DirectoryRecord? {
-        guard let bytes = try store.readMeta(file) else { return nil }
+        try store.readMeta(file).map(decode)
+    }
+
+    static func decode(_ bytes: [UInt8]) throws -> DirectoryRecord {
         do {
             return try bytes.withUnsafeBytes { raw in
                 var reader = ByteReader(raw)
@@ -111,32 +116,9 @@ struct DirectoryRecord: Equatable, Sendable {
         writer.write(doubt.rawValue)
         return writer.bytes
     }
-}
-
-/// When and where a file was made. No program can give a copy the birth of its original.
-struct FileBirth: Equatable, Sendable {
-    var inode: UInt64 = 0
-    /// In nanoseconds, or 0 if the file system does not keep it.
-    var time: UInt64 = 0
-
-    init(inode: UInt64 = 0, time: UInt64 = 0) {
-        self.inode = inode
-        self.time = time
-    }
-
-    /// Returns nil if there is no such file.
-    init?(_ path: String) {
-        self.init()
-        var modified: Int64 = 0
-        guard vencejo_file_birth(path, &inode, &time, &modified) == 0 else { return nil }
-    }
-
-    /// True if the two are certainly different files. Some network file systems keep no time and renumber their files,
-    /// which says nothing.
-    func isOther(than file: FileBirth) -> Bool { time != 0 && file.time != 0 && self != file }
 
     /// Identifies the time since the last start of the machine. Empty if the system does not tell.
-    static func bootID() -> [UInt8] {
+    private static func bootID() -> [UInt8] {
         guard let file = fopen("/proc/sys/kernel/random/boot_id", "r") else { return [] }
         defer { fclose(file) }
         var bytes = [UInt8](repeating: 0, count: 64)

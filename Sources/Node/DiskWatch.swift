@@ -1,6 +1,5 @@
 import Broker
 import CPosixShims
-import Glibc
 import Locks
 import Logging
 import Primitives
@@ -15,25 +14,30 @@ final class DiskWatch: Sendable {
         var space: FreeSpace
         var free = UInt64.max
         var nextLook = Instant.zero
-        var wasFull = false
+        var condition = DiskCondition.well
+        var nextSlowWarning = Instant.zero
+        /// How many looks in a row have found the directory unreadable.
+        var failedLooks = 0
         /// Since when the data directory is not there any more, and why.
-        var gone: (since: Instant, reason: String)?
+        var gone: (since: Instant, fault: DirectoryFault)?
     }
 
     private let directory: String
     /// The `LOCK` file at the start of the node.
-    private let lock: FileBirth?
+    private let lock: FileBirth
     /// How long other nodes have to take over the leaderships when the directory is gone.
     private static let farewell = Interval.milliseconds(1500)
+    /// An error of the file system counts when it has lasted for this many looks, which are a second apart.
+    private static let failedLooksMax = 5
     private let state: RankedLock<State>
     /// Asked for each write.
     private let hasGone = Atomic(false)
     private let events: EventLog
     private let logger: Logger
 
-    init(directory: String, minFree: Int, events: EventLog, logger: Logger) {
-        self.directory = NodeDirectory.absolute(directory)
-        lock = FileBirth(directory + "/LOCK")
+    init(directory: NodeDirectory, minFree: Int, events: EventLog, logger: Logger) {
+        self.directory = directory.path
+        lock = directory.record.lock
         self.events = events
         self.logger = logger
         state = RankedLock(.registry, State(space: FreeSpace(floor: UInt64(max(0, minFree)))))
@@ -49,23 +53,23 @@ final class DiskWatch: Sendable {
         if isDue { lookForDirectory(now) }
         if let gone = state.withLock({ $0.gone }) {
             // No entry that is written here can be found again, so none is acknowledged (`isGone`).
-            if now - gone.since >= DiskWatch.farewell { end(gone.reason) }
+            if now - gone.since >= DiskWatch.farewell { end(gone.fault) }
             return .full
         }
         // Guaranteed messages stop before the disk is full, so that there is space left for the existing data.
         let free = isDue ? vencejo_free_bytes(directory) : nil
-        let (worst, change) = state.withLock { state -> (DiskCondition, DiskCondition?) in
+        let (before, worst) = state.withLock { state -> (DiskCondition, DiskCondition) in
             state.seen[shard] = condition
             if let free {
                 state.free = free
                 state.space.look(free: free)
             }
             let worst = state.space.isLow ? .full : state.seen.values.max() ?? .well
-            guard (worst == .full) != state.wasFull else { return (worst, nil) }
-            state.wasFull = worst == .full
-            return (worst, worst)
+            defer { state.condition = worst }
+            return (state.condition, worst)
         }
-        if let change { tell(change) }
+        if (worst == .full) != (before == .full) { tell(worst) }
+        if worst == .slow, before != .slow { warnOfSlowness(now) }
         return worst
     }
 
@@ -73,33 +77,36 @@ final class DiskWatch: Sendable {
     var isGone: Bool { hasGone.load(ordering: .relaxed) }
 
     private func lookForDirectory(_ now: Instant) {
-        guard let lock, !isGone else { return }
-        let found = FileBirth(directory + "/LOCK")
-        let reason: String
-        if found == nil {
-            reason = "was deleted or unmounted"
-        } else if found?.isOther(than: lock) == true {
-            reason = "was replaced by another one"
-        } else if DirectorySeal(directory).isBroken {
-            reason = "was written over with other files"
-        } else if access(directory, W_OK) != 0, errno == EROFS {
-            reason = "is read-only"
-        } else {
-            return
+        guard !isGone else { return }
+        let fault = DirectoryFault.find(in: directory, lock: lock)
+        let failedLooks = state.withLock { state in
+            if case .unreadable = fault { state.failedLooks += 1 } else { state.failedLooks = 0 }
+            return state.failedLooks
         }
-        let text = "the data directory \(directory) \(reason)"
-        state.withLock { $0.gone = (now, text) }
+        guard let fault else { return }
+        let text = "the data directory \(directory) \(fault.cause)"
+        if (1..<DiskWatch.failedLooksMax).contains(failedLooks) { return logger.warning("\(text): trying again") }
+        state.withLock { $0.gone = (now, fault) }
         hasGone.store(true, ordering: .relaxed)
         events.append(kind: "disk", "\(text): this node hands over and ends")
         logger.critical("\(text): nothing is acknowledged here any more, and others take over")
     }
 
-    private func end(_ reason: String) -> Never {
-        logger.endProcess(
-            "\(reason). Put it back and start the node again; or start it with an empty directory and --join "
-                + "HOST:GOSSIP_PORT while most other nodes have theirs. If the data of all nodes are lost, "
-                + "`vencejo restore` brings back a backup"
-        )
+    private func end(_ fault: DirectoryFault) -> Never {
+        logger.endProcess("the data directory \(directory) \(fault.cause). \(fault.cure)")
+    }
+
+    /// At most once a minute, because a slow disk recovers for a moment with every sync that it completes.
+    private func warnOfSlowness(_ now: Instant) {
+        let isDue = state.withLock { state -> Bool in
+            guard now >= state.nextSlowWarning else { return false }
+            state.nextSlowWarning = now + .seconds(60)
+            return true
+        }
+        guard isDue else { return }
+        let text = "the disk is slow: a write has taken longer than the election timeout, so other nodes take over"
+        events.append(kind: "disk", text)
+        logger.warning("\(text)", metadata: ["advice": "check the latency and the I/O limits of \(directory)"])
     }
 
     private func tell(_ condition: DiskCondition) {
@@ -118,5 +125,5 @@ final class DiskWatch: Sendable {
 
     /// In bytes, at most about a second old.
     var free: UInt64 { state.withLock { $0.free } }
-    var hasRoom: Bool { state.withLock { !$0.wasFull } }
+    var hasRoom: Bool { state.withLock { $0.condition != .full } }
 }

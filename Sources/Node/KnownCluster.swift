@@ -21,10 +21,19 @@ struct KnownCluster: Sendable {
     static func find(_ setup: NodeSetup, _ storage: NodeStorage, _ mesh: NodeMesh?) async throws -> KnownCluster {
         let listed = setup.configuration.members(asSeenBy: setup.own)
         var (formation, members) = (storage.formation, storage.members)
-        if let sign = storage.signOfRestore { setup.logger.warning("\(restored(storage, sign))") }
+        let directory = storage.directory
+        if let sign = storage.signOfRestore, !directory.isMoved { setup.logger.warning("\(restored(storage, sign))") }
         let (founders, loss) = try await mesh?.search(setup, storage) ?? (nil, nil)
-        if loss != nil { try await storage.distrust() }
-        storage.directory.adopt()
+        var notice = (storage.signOfRestore ?? loss).map { restored(storage, $0) }
+        if notice != nil, directory.isMoved {
+            let text = "an operator has declared \(directory.path) moved: it counts as the original"
+            setup.logger.notice("\(text)")
+            notice = text
+        } else if notice != nil {
+            try await storage.distrust()
+        }
+        try await storage.adopt()
+        if let warning = directory.warning { setup.logger.warning("\(warning)") }
         if members == nil, setup.join.isEmpty {
             let formed = Formation(founders ?? [setup.own.id: storage.identity.node], order: listed.map(\.id))
             let list = MemberList(nodes: self.founders(formed, nil, listed))
@@ -40,7 +49,7 @@ struct KnownCluster: Sendable {
             ],
             voters: (formation?.expected ?? []).prefix(Broker.controlVotersMax).compactMap { formation?.members[$0] },
             isJoining: formation == nil,
-            restoreNotice: (storage.signOfRestore ?? loss).map { restored(storage, $0) }
+            restoreNotice: notice
         )
     }
 

@@ -1,3 +1,4 @@
+import Admin
 import Broker
 import Cluster
 import EventLoops
@@ -29,6 +30,9 @@ final class Lobby: @unchecked Sendable {
     private var farewell: String?
     /// What peers only say once on each link, until there are brokers to hear it.
     private var kept: [(node: NodeID, message: PeerMessage)] = []
+    private var waitingReason: String?
+    /// For answers to operators while there are no brokers.
+    private weak var links: Mesh?
     private let storage: NodeStorage
     private let logger: Logger
 
@@ -53,6 +57,15 @@ final class Lobby: @unchecked Sendable {
         return members.refusal(name: hello.name, node: hello.node)
     }
 
+    /// Returns what a node that the cluster has given up is told, or nil for any other.
+    func dismissal(_ hello: Hello) -> String? { members?.dismissal(name: hello.name, node: hello.node) }
+
+    /// What operators are told before the node takes part.
+    var excuse: String { waitingReason ?? "\(name) is starting" }
+
+    /// From now on, operators' requests that other nodes forward are answered with `reason`.
+    func wait(because reason: String, _ links: Mesh) { (waitingReason, self.links) = (reason, links) }
+
     /// From now on, only members of the cluster are accepted.
     func admit(_ members: MemberList) { self.members = members }
 
@@ -70,6 +83,9 @@ final class Lobby: @unchecked Sendable {
             search.part(from: node)
         case .refused(_, let reason, let isStranger):
             if isStranger { break }
+            if router == nil, reason.hasPrefix("refused by the peer: \(MemberList.givenUp)") {
+                logger.endProcess(reason, status: NodeError.leftStatus)
+            }
             if !hasEntered {
                 search.refused(reason, at: MonotonicClock.now())
             } else if reason.hasPrefix("refused by the peer: \(DuplicateCheck.wentBack)") {
@@ -85,14 +101,17 @@ final class Lobby: @unchecked Sendable {
         case .copies, .standing:
             if kept.count == Lobby.keptMax { kept.removeFirst() }
             kept.append((node, message))
+        case .adminRequest(let token, _):
+            links?.send(to: node, .adminReply(token: token, AdminReply(refusing: 503, excuse, by: name)))
         default: break
         }
     }
 
     /// Returns what the node does next, and the search that says so.
-    func step() -> (ClusterSearch.Step, ClusterSearch) {
+    func step(isMoved: Bool) -> (ClusterSearch.Step, ClusterSearch) {
+        if isMoved { search.declareMove(at: MonotonicClock.now()) }
         let step = search.step(at: MonotonicClock.now())
-        if case .wait = step {} else { hasEntered = true }
+        if case .wait = step {} else { (hasEntered, waitingReason) = (true, nil) }
         return (step, search)
     }
 

@@ -1,6 +1,4 @@
 import Broker
-import Cluster
-import ClusterConfiguration
 import LogStorage
 import Primitives
 import SWIM
@@ -9,7 +7,7 @@ import SWIM
 /// to find the others. The control group has the authoritative list.
 package struct MemberList: Sendable, Equatable {
     package var nodes: [ClusterNode]
-    /// Nodes that `vencejo recover` or `vencejo forget` gave up.
+    /// Nodes that `vencejo recover`, `restore` or `forget` gave up.
     package var former: [FormerNode] = []
     /// The feature level that the cluster had agreed on. This disk may contain its formats.
     package var featureLevel: UInt16 = 1
@@ -31,21 +29,6 @@ package struct MemberList: Sendable, Equatable {
         gossip = gossip.filter { row in nodes.contains { $0.id == row.key } }
         for member in seen where nodes.contains(where: { $0.id == member.node }) {
             gossip[member.node] = member.address
-        }
-    }
-
-    /// Returns the address of each member's mesh port: the one that the member announces by gossip, else the one in the
-    /// node's file, else the one that the control group last knew. The last can be outdated until the group has a
-    /// leader. For example, if all nodes restart with new addresses, the mesh must find them before they can elect one.
-    func meshPeers(seen: [Member], listed: [ClusterConfiguration.Node]) -> [MeshPeer] {
-        nodes.map { node in
-            var peer = MeshPeer(name: node.name, host: node.host, port: Int(node.meshPort), node: node.id)
-            if let metadata = seen.first(where: { $0.node == node.id })?.metadata {
-                (peer.host, peer.port) = (metadata.host, Int(metadata.meshPort))
-            } else if let named = listed.first(where: { $0.id == node.name }) {
-                (peer.host, peer.port) = (named.host, named.meshPort)
-            }
-            return peer
         }
     }
 
@@ -133,13 +116,16 @@ package struct MemberList: Sendable, Equatable {
     /// its start ends. Older nodes look for the same words.
     static let givenUp = "this node was given up when its cluster was recovered from the loss of a majority"
 
+    /// Returns what a node that was given up is told, or nil for any other.
+    func dismissal(name: String, node: NodeID) -> String? {
+        guard former.contains(where: { $0.id == node }) else { return nil }
+        return "\(MemberList.givenUp), or by `vencejo forget` or `restore` (\(name), identity \(node)): its data is "
+            + "outdated. Wipe it and start the node with --join"
+    }
+
     /// Returns why a node is refused although it knows the secret, or nil if it is accepted.
     package func refusal(name: String, node: NodeID) -> String? {
-        if former.contains(where: { $0.id == node }) {
-            return
-                "\(MemberList.givenUp), or by `vencejo forget` (\(name), identity \(node)): its data directory is of a "
-                + "past that others do not share. Wipe it and start the node with --join"
-        }
+        if let dismissal = dismissal(name: name, node: node) { return dismissal }
         guard let known = nodes.first(where: { $0.name == name }) else {
             return "\(name) does not belong to this cluster (yet): start it with --join"
         }

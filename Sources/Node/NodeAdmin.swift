@@ -4,6 +4,7 @@ import ClusterConfiguration
 import Gateway
 import Locks
 import Logging
+import PeerProtocol
 
 /// Answers operators' requests, which come through the node's admin port or from another node.
 struct NodeAdmin: Sendable {
@@ -12,9 +13,22 @@ struct NodeAdmin: Sendable {
 
     static func start(_ setup: NodeSetup, _ backplane: NodeBackplane, _ drain: NodeDrain) async throws -> NodeAdmin {
         let routes = routes(setup, backplane, drain)
-        let admin = NodeAdmin(service: try await open(setup, routes, backplane.control?.records))
+        let records = backplane.control?.records
+        let service = try await open(setup, routes) { records?.revocations.withLock { $0 } ?? Revocations() }
+        let admin = NodeAdmin(service: service)
         backplane.relay?.open(AdminDispatcher(routes))
         return admin
+    }
+
+    /// Opens the port of a node that waits for others and has no brokers yet.
+    static func startWaiting(
+        _ setup: NodeSetup,
+        _ records: ClusterRecords,
+        reason: @escaping @Sendable () async -> String
+    ) async throws -> NodeAdmin {
+        let revocations = NodeRecords.revocations(in: records)
+        let routes = AdminRoutes(node: setup.own.id, waitingBecause: reason)
+        return NodeAdmin(service: try await open(setup, routes) { revocations })
     }
 
     private static func routes(_ setup: NodeSetup, _ backplane: NodeBackplane, _ drain: NodeDrain) -> AdminRoutes {
@@ -56,7 +70,7 @@ struct NodeAdmin: Sendable {
     private static func open(
         _ setup: NodeSetup,
         _ routes: AdminRoutes,
-        _ records: NodeRecords?
+        revocations: @escaping @Sendable () -> Revocations
     ) async throws -> AdminService? {
         let (host, port) = (setup.configuration.admin.host, setup.own.adminPort)
         guard port != 0 else { return nil }
@@ -70,7 +84,7 @@ struct NodeAdmin: Sendable {
                     readRoles: admin.readRoles,
                     operateRoles: admin.operateRoles,
                     ownRoles: admin.ownRoles
-                ) { records?.revocations.withLock { $0 } ?? Revocations() } : nil
+                ) { revocations() } : nil
         )
         let service = AdminService(
             host: host,

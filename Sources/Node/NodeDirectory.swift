@@ -4,6 +4,7 @@ import Locks
 import LogStorage
 import Logging
 import Primitives
+import Synchronization
 
 /// Keeps the record of the node's data directory up to date. May be used from any thread.
 final class NodeDirectory: Sendable {
@@ -13,8 +14,11 @@ final class NodeDirectory: Sendable {
     private let settled = RankedLock(.registry, Set<Int>())
     private let writer: LogWriter
     private let logger: Logger
+    /// The directory is a copy whose stored record still says how the original stopped.
+    private let isUndecided: Atomic<Bool>
 
-    init(_ record: DirectoryRecord, _ path: String, _ writer: LogWriter, _ logger: Logger) {
+    init(_ record: DirectoryRecord, isUndecided: Bool, _ path: String, _ writer: LogWriter, _ logger: Logger) {
+        self.isUndecided = Atomic(isUndecided)
         self.path = NodeDirectory.absolute(path)
         state = RankedLock(.registry, record)
         self.writer = writer
@@ -23,13 +27,29 @@ final class NodeDirectory: Sendable {
 
     var record: DirectoryRecord { state.withLock { $0 } }
 
-    /// The node takes part. If the directory is a copy, all members know that, and it is the original from now on.
-    func adopt() {
+    /// An operator has declared the copy a move, and nothing is known against that.
+    var isMoved: Bool { !record.isUnconfirmed && DeclaredMove(path).isPresent }
+
+    /// Nil unless the file system hides whether the directory is a copy.
+    var warning: String? {
+        guard record.lock.time == 0 else { return nil }
+        return "the file system of \(path) reports no birth times, so the node cannot tell a copy from the original: "
+            + "after restoring the directory, create the file \(DirectoryRecord.restoredFile) in it"
+    }
+
+    /// The node takes part. If the directory is a copy, it is the original from now on.
+    func adopt() async throws {
         DirectoryRecord.removeSigns(in: path)
-        let lock = FileBirth(path + "/LOCK")
-        change {
-            $0.lock = lock ?? $0.lock
-            $0.isUnconfirmed = false
+        let lock = try FileBirth(path + "/LOCK")
+        let (before, after) = state.withLock { record in
+            let before = record
+            record.lock = lock ?? record.lock
+            record.isUnconfirmed = false
+            return (before, record)
+        }
+        guard isUndecided.exchange(false, ordering: .relaxed) || before != after else { return }
+        try await withCheckedThrowingContinuation { continuation in
+            writer.writeMeta(DirectoryRecord.file, after.encoded) { continuation.resume(with: $0) }
         }
     }
 
@@ -83,6 +103,7 @@ final class NodeDirectory: Sendable {
 
     /// Notes that the node stops in order. The log is synced afterwards.
     func leaveClean() async {
+        if isUndecided.load(ordering: .relaxed) { return }
         let record = state.withLock { record in
             record.isClean = true
             return record

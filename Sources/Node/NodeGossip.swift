@@ -92,13 +92,8 @@ final class NodeGossip: @unchecked Sendable {
             },
             onEvent: { [node] in NodeGossip.note($0, node) }
         )
-        let listed = configuration.nodes.filter { $0.id != own.id }.map {
-            "\(NodeGossip.bracketed($0.host)):\($0.gossipPort)"
-        }
-        let list = node.members.list
-        let known = list.nodes.filter { $0.id != node.identity.node }.compactMap { list.gossip[$0.id]?.description }
-            .filter { !listed.contains($0) }
-        try gossip.join(seeds: node.setup.join + configuration.gossip.seeds + listed + known)
+        let known = node.storage.addresses.gossipSeeds(node.members.list, own: own.id)
+        try gossip.join(seeds: node.setup.join + configuration.gossip.seeds + known)
     }
 
     private static func bracketed(_ host: String) -> String { host.contains(":") ? "[\(host)]" : host }

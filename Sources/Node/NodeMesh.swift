@@ -1,3 +1,4 @@
+import Admin
 import Broker
 import Cluster
 import ClusterConfiguration
@@ -46,6 +47,7 @@ struct NodeMesh: Sendable {
             ),
             logger: setup.logger,
             admit: { lobby.refusal($0) },
+            dismiss: { lobby.dismissal($0) },
             witness: lobby,
             onEvent: { lobby.receive($0) }
         )
@@ -62,6 +64,10 @@ struct NodeMesh: Sendable {
         links.follow(setup, loop: shard.loop)
         let mesh = NodeMesh(links: links, lobby: lobby, loop: shard.loop, inboxes: inboxes)
         await mesh.introduce(search.introduction)
+        if let level = storage.members?.featureLevel {
+            // Older programs log a warning when they are asked, so they get time to dial first.
+            try await shard.loop.submit { links.inquire(after: level >= 4 ? .zero : .seconds(2)) }.get()
+        }
         return mesh
     }
 
@@ -72,18 +78,40 @@ struct NodeMesh: Sendable {
         let others = listed.map { MeshPeer(name: $0.id, host: $0.host, port: $0.meshPort) }
         guard let members = storage.members else { return others }
         // A node that was alone asks the others in the file whether they belong to another cluster.
-        return members.nodes.count == 1 ? others : members.meshPeers(seen: [], listed: listed)
+        return members.nodes.count == 1 ? others : storage.addresses.meshPeers(members, seen: [])
     }
 
     /// Waits until the node may take part. Returns the founders of a new cluster, or nil if the node goes on with what
     /// its directory says; and what others know that its disk has lost.
     func search(_ setup: NodeSetup, _ storage: NodeStorage) async throws -> (founders: [String: NodeID]?, loss: String?)
     {
-        var (told, toldAt, hasLoss) = ([String](), Instant.zero, false)
+        var admin: NodeAdmin?
+        do {
+            let found = try await search(setup, storage, &admin)
+            await admin?.stop()
+            return found
+        } catch {
+            await admin?.stop()
+            throw error
+        }
+    }
+
+    /// An ordinary start waits for less than this, and is not worth opening the admin port twice.
+    private static let shortWait = ClusterSearch.witnessesPatience + .seconds(1)
+
+    private func search(
+        _ setup: NodeSetup,
+        _ storage: NodeStorage,
+        _ admin: inout NodeAdmin?
+    ) async throws -> (founders: [String: NodeID]?, loss: String?) {
+        let began = MonotonicClock.now()
+        var (told, toldAt, hasLoss) = ("", Instant.zero, false)
         while true {
-            let (step, search) = try await loop.submit({ [lobby] in lobby.step() }).get()
+            let isMoved = storage.signOfRestore != nil && storage.directory.isMoved
+            let (step, search) = try await loop.submit({ [lobby] in lobby.step(isMoved: isMoved) }).get()
             if let loss = search.loss, !hasLoss {
-                (told, hasLoss) = ([], true)
+                hasLoss = true
+                try await storage.distrust()
                 setup.logger.warning("\(KnownCluster.restored(storage, loss))")
                 await introduce(search.introduction)
             }
@@ -94,26 +122,49 @@ struct NodeMesh: Sendable {
                 throw NodeError.refused(reason, directory: NodeDirectory.absolute(setup.own.dataDirectory))
             case .wait(let names):
                 let now = MonotonicClock.now()
-                if names != told || now - toldAt > .seconds(10) {
-                    (told, toldAt) = (names, now)
-                    setup.logger.notice(
-                        "\(NodeMesh.reasonToWait(search.introduction.standing))",
-                        metadata: ["waiting.for": "\(names.joined(separator: ", "))"]
-                    )
+                let reason = NodeMesh.reasonToWait(for: names, search, setup.own.id, storage)
+                let excuse = "\(AdminRoutes.waiting(setup.own.id)) for \(names.joined(separator: ", ")): \(reason)"
+                if excuse != told || now - toldAt > .seconds(10) {
+                    (told, toldAt) = (excuse, now)
+                    setup.logger.notice("\(reason)", metadata: ["waiting.for": "\(names.joined(separator: ", "))"])
+                    try await loop.submit { [lobby, links] in lobby.wait(because: excuse, links) }.get()
+                }
+                if admin == nil, search.introduction.standing == .copy || now - began > NodeMesh.shortWait {
+                    admin = try await NodeAdmin.startWaiting(setup, storage.records) { [lobby, loop] in
+                        (try? await loop.submit { lobby.excuse }.get()) ?? excuse
+                    }
                 }
             }
             try await Task.sleep(for: .milliseconds(20))
         }
     }
 
-    private static func reasonToWait(_ standing: Introduction.Standing) -> String {
-        switch standing {
-        case .copy:
-            "the data directory is a copy, or was restored: the node takes part when all members have confirmed that "
-                + "its original does not run. If a member is lost for good, see `vencejo recover`"
-        case .member: "the node waits a moment for what the others know about it"
-        case .founding, .joining, .unknown: "a new cluster forms when all its nodes have met"
+    private static func reasonToWait(
+        for names: [String],
+        _ search: ClusterSearch,
+        _ own: String,
+        _ storage: NodeStorage
+    ) -> String {
+        switch search.introduction.standing {
+        case .member: return "the node waits a moment for what the others know about it"
+        case .founding, .joining, .unknown: return "a new cluster forms when all its nodes have met"
+        case .copy: break
         }
+        var sentences = ["the data directory was moved: the node takes part when it has met a majority of the members"]
+        if !storage.directory.isMoved {
+            sentences = [
+                "the data directory is a copy, or was restored: the node takes part when all members have confirmed "
+                    + "that its original does not run",
+                storage.directory.record.isUnconfirmed
+                    ? search.loss ?? "It may be outdated"
+                    : "If you have moved it, run `vencejo adopt --node \(own) --original-is-off` on its machine",
+                "If a member is lost for good, see `vencejo recover`",
+            ]
+        }
+        if case let unknown = names.filter({ !storage.addresses.canDial($0) }), !unknown.isEmpty {
+            sentences.append("A copy dials only the addresses in its file: add \(unknown.joined(separator: ", "))")
+        }
+        return sentences.joined(separator: ". ")
     }
 
     /// Changes what this node says about itself to others.

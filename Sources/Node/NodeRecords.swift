@@ -112,13 +112,17 @@ final class NodeRecords: @unchecked Sendable {
         }
     }
 
+    static func revocations(in records: ClusterRecords) -> Revocations {
+        Revocations(records.rows(revoked).compactMapValues { times($0)?.since })
+    }
+
     private func share(_ changes: [ClusterRecords.Change.Row]) {
         let users = changes.filter { $0.name.starts(with: NodeRecords.users) }.map { row in
             RESPUserChange(name: Array(row.name.dropFirst(NodeRecords.users.count)), rules: row.value)
         }
         redis?.setUsers(users, revision: known.revision)
         guard changes.contains(where: { $0.name.starts(with: NodeRecords.revoked) }) else { return }
-        let revocations = Revocations(known.rows(NodeRecords.revoked).compactMapValues { NodeRecords.times($0)?.since })
+        let revocations = NodeRecords.revocations(in: known)
         let isNew = self.revocations.withLock { known in
             defer { known = revocations }
             return known != revocations

@@ -69,7 +69,8 @@ package struct NodeRecovery {
             copies: copies
         )
         if let record = try DirectoryRecord.load(from: store) {
-            report.isDoubtful = DirectoryRecord.begin(directory, after: record, lax: .none).record.doubt == .all
+            let (next, sign) = try DirectoryRecord.begin(directory, after: record, lax: .none)
+            report.isDoubtful = next.doubt == .all || sign != nil
         }
         self.report = report
     }
@@ -96,7 +97,7 @@ package struct NodeRecovery {
         try store.sync()
         // The plan was made from what this directory holds. From now on that counts, wherever it was copied from.
         guard var record = try DirectoryRecord.load(from: store) else { return }
-        record.lock = FileBirth(directory + "/LOCK") ?? record.lock
+        record.lock = try FileBirth(directory + "/LOCK") ?? record.lock
         record.doubt = .none
         record.isClean = true
         record.isUnconfirmed = false

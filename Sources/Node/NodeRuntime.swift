@@ -45,7 +45,7 @@ struct NodeRuntime: Sendable {
             logger: setup.logger
         )
         disk = DiskWatch(
-            directory: setup.own.dataDirectory,
+            directory: storage.directory,
             minFree: setup.configuration.log.minFreeDisk,
             events: events,
             logger: setup.logger

@@ -16,6 +16,9 @@ struct NodeStorage: Sendable {
     let incarnation: UInt64
     /// The members of the cluster as the node last knew them. Nil if it has never belonged to one.
     let members: MemberList?
+    let addresses: MemberAddresses
+    /// This start is the first one away from the cluster that wrote the directory.
+    private let isElsewhere: Bool
     /// Nil if the node has not formed a cluster.
     let formation: Formation?
     /// The gossip keyring after its last change. Nil if it was never changed.
@@ -83,14 +86,30 @@ struct NodeStorage: Sendable {
         let logger = setup.logger
         let identity = try NodeIdentity.load(from: store)
         self.identity = identity
-        members = try MemberList.load(from: store, own: name, node: identity.node)
+        var members = try MemberList.load(from: store, own: name, node: identity.node)
         try members?.checkFeatureLevel()
         hasLostRecords = try NodeStorage.hasLostRecords(recovery, store, hasRunBefore: members != nil, logger)
         formation = try Formation.load(from: store, own: name, node: identity.node)
         if let members, !members.nodes.contains(where: { $0.id == identity.node }) { throw NodeError.left(name) }
         let former = members == nil ? nil : try DirectoryRecord.load(from: store)
-        let (record, sign) = DirectoryRecord.begin(setup.own.dataDirectory, after: former, lax: setup.laxLogs)
+        var (record, sign) = try DirectoryRecord.begin(setup.own.dataDirectory, after: former, lax: setup.laxLogs)
+        if sign != nil, NodeStorage.hasHoles(recovery) { record.distrust() }
         signOfRestore = sign
+        let (listed, seeds) = (setup.configuration.nodes, setup.join + setup.configuration.gossip.seeds)
+        let isElsewhere =
+            members.map {
+                MemberAddresses.isElsewhere(
+                    setup.own,
+                    listed: listed,
+                    seeds: seeds,
+                    remembered: $0,
+                    isCopy: sign != nil
+                )
+            } ?? false
+        if isElsewhere { members?.gossip = [:] }
+        (self.members, self.isElsewhere) = (members, isElsewhere)
+        let wasRelocated = try store.readMeta(MemberAddresses.file) != nil
+        addresses = MemberAddresses(listed: listed, isRelocated: isElsewhere || wasRelocated)
         hasRebooted = former.map { $0.boot != record.boot } ?? false
         let path = NodeDirectory.absolute(setup.own.dataDirectory)
         if let wanted = ClusterID(setup.configuration.cluster.id), setup.configuration.mode == .cluster {
@@ -100,7 +119,8 @@ struct NodeStorage: Sendable {
             }
         }
         if let members { try NodeStorage.checkMode(setup, members, formation, path) }
-        try store.writeMeta(DirectoryRecord.file, record.encoded)
+        let isUndecided = sign != nil && !record.isUnconfirmed
+        if !isUndecided { try store.writeMeta(DirectoryRecord.file, record.encoded) }
         let start = try NodeMarks.Start(
             in: store,
             recovery,
@@ -112,8 +132,12 @@ struct NodeStorage: Sendable {
         records = try NodeStorage.records(in: store)
         agreed = try NodeStorage.agreed(in: store)
         writer = LogWriter(store: store, onFlush: onFlush) { logger.endProcess("the log cannot go on: \($0)") }
-        directory = NodeDirectory(record, setup.own.dataDirectory, writer, logger)
+        directory = NodeDirectory(record, isUndecided: isUndecided, setup.own.dataDirectory, writer, logger)
         marks = NodeMarks(start, directory: path, writer, logger)
+    }
+
+    private static func hasHoles(_ recovery: Recovery) -> Bool {
+        recovery.report.isIncomplete || recovery.report.files == 0 || recovery.replicas.contains { $1.isFaulty }
     }
 
     /// Throws if the directory's cluster is not the kind that the node was started for.
@@ -166,13 +190,22 @@ struct NodeStorage: Sendable {
         try await write(MemberList.file, members.encoded)
     }
 
+    /// The node takes part, here and on this directory.
+    func adopt() async throws {
+        if isElsewhere, let members {
+            try await write(MemberAddresses.file, [1])
+            try await write(MemberList.file, members.encoded)
+        }
+        try await directory.adopt()
+    }
+
     private func write(_ file: String, _ content: [UInt8]) async throws {
         try await withCheckedThrowingContinuation { continuation in
             writer.writeMeta(file, content) { continuation.resume(with: $0) }
         }
     }
 
-    /// The disk went back in time, and there are no brokers yet. They will begin in doubt.
+    /// The disk may have gone back in time, and there are no brokers yet. They will begin in doubt.
     func distrust() async throws {
         try await withCheckedThrowingContinuation { (continuation: CheckedContinuation<Void, any Error>) in
             directory.distrust { continuation.resume(with: $0) }

@@ -113,6 +113,6 @@ package enum NodeWarnings {
         } else if members.allSatisfy({ !$0.zone.isEmpty }) {
             warnings += configuration.clusterWarnings(of: members.map { ($0.host, $0.zone) })
         }
-        return warnings + [descriptors(configuration)].compactMap { $0 }
+        return warnings + [descriptors(configuration), directory.warning].compactMap { $0 }
     }
 }

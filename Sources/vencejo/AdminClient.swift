@@ -87,9 +87,9 @@ package struct AdminClient: Equatable, Sendable, CustomStringConvertible {
         try AdminClient.status(in: try await get("/status", timeout: timeout))
     }
 
-    /// Decodes the answer to `/status`. Throws `Refusal` if the node wants another password.
+    /// Decodes the answer to `/status`. Throws `Refusal` if the node wants another password, or is waiting.
     static func status(in response: HTTPExchange.Response) throws -> StatusReport {
-        if response.status == 401, let reason = AdminRefusal(json: response.body)?.error {
+        if [401, 503].contains(response.status), let reason = AdminRefusal(json: response.body)?.error {
             throw Refusal(description: reason)
         }
         return try StatusReport(json: response.body)

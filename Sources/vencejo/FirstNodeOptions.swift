@@ -1,9 +1,9 @@
 import ArgumentParser
 import ClusterConfiguration
 
-/// Names the node whose data directory a command prepares, and which then founds a cluster alone.
+/// Names the node whose data directory a command prepares.
 struct FirstNodeOptions: ParsableArguments {
-    @Option(name: .long, help: "Which [[node]] of the file begins. Default: $VENCEJO_NODE.")
+    @Option(name: .long, help: "Which [[node]] of the file this is. Default: $VENCEJO_NODE.")
     var node: String?
 
     @Option(name: .long, help: "Keep the node's data in DIR/<node> instead of its data_dir.")

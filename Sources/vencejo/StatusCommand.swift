@@ -40,7 +40,7 @@ struct StatusCommand: AsyncParsableCommand {
     private func printReport(_ configuration: ClusterConfiguration, _ answers: [ClusterSurvey.Answer]) {
         let reports = answers.compactMap(\.report)
         guard let best = reports.first(where: \.ready) ?? reports.first else {
-            for answer in answers { Output.error("\(answer.node.id) does not answer: \(answer.reason)") }
+            for answer in answers { Output.error(answer.absence) }
             if let advice = ClusterAdmin.advice(configuration, answers.map(\.reason)) { Output.error(advice) }
             return
         }
@@ -59,13 +59,9 @@ struct StatusCommand: AsyncParsableCommand {
         for answer in answers {
             if let report = answer.report {
                 if !report.ready { Output.line("\n\(answer.node.id) is not ready: \(report.reason)") }
-                if !report.diskHealthy {
-                    Output.line(
-                        "\n\(answer.node.id): its disk has no room or does not answer, so others own its partitions"
-                    )
-                }
+                if !report.diskHealthy { Output.line("\n\(answer.node.id): \(StatusCommand.diskAdvice(report))") }
             } else {
-                Output.line("\n\(answer.node.id) does not answer: \(answer.reason)")
+                Output.line("\n\(answer.absence)")
             }
         }
         if let health = ClusterSurvey.worst(reports), !health.healthy {
@@ -96,6 +92,15 @@ struct StatusCommand: AsyncParsableCommand {
         if events { printEvents(answers) }
     }
 
+    private static func diskAdvice(_ report: StatusReport) -> String {
+        switch report.diskProblem {
+        case "slow": "its disk is slow, so others own its partitions. Check the disk's latency and I/O limits"
+        case "full": "its disk has no room, so others own its partitions. Free space, or lower log.min_free_disk"
+        case "lost": "it has lost its data directory and is about to exit. Its log says what to do"
+        default: "its disk has no room or does not answer, so others own its partitions"
+        }
+    }
+
     private func printEvents(_ answers: [ClusterSurvey.Answer]) {
         var rows: [(time: UInt64, line: [String])] = []
         for answer in answers {
@@ -116,6 +121,11 @@ struct ClusterSurvey {
         var report: StatusReport?
         /// Why there is no report.
         var reason = ""
+
+        /// The node runs, but takes no part until it has met others.
+        var isWaiting: Bool { reason.hasPrefix(AdminRoutes.waiting(node.id)) }
+        /// A sentence about a node without a report.
+        var absence: String { isWaiting ? reason : "\(node.id) does not answer: \(reason)" }
     }
 
     /// Asks all nodes of the cluster at the same time. See `ClusterAdmin.nodes`.
@@ -169,7 +179,7 @@ struct ClusterSurvey {
     private static func state(_ report: StatusReport) -> String {
         if let drain = report.drain { return drain.state == "empty" ? "drained" : "draining" }
         if report.degraded { return "degraded" }
-        return !report.diskHealthy ? "disk full" : report.ready ? "ready" : "starting"
+        return !report.diskHealthy ? "disk \(report.diskProblem ?? "trouble")" : report.ready ? "ready" : "starting"
     }
 
     static let numberColumns: Set<Int> = [2, 3, 4, 5, 6, 7]
@@ -186,7 +196,8 @@ struct ClusterSurvey {
             + answers.map { answer in
                 let tail = [answer.node.zone, "\(answer.node.host):\(answer.node.gatewayPort)"]
                 guard let report = answer.report else {
-                    return [answer.node.id, "no answer", "-", "-", "-", "-", "-", "-"] + tail
+                    return [answer.node.id, answer.isWaiting ? "waiting" : "no answer", "-", "-", "-", "-", "-", "-"]
+                        + tail
                 }
                 func rate(_ now: UInt64, _ value: KeyPath<StatusReport, UInt64>) -> String {
                     guard hasRates else { return String(now) }

@@ -1,0 +1,77 @@
+import Broker
+import Glibc
+import LogFormat
+import LogStorage
+
+/// An operator's word that a copy of a data directory has everything that its node ever wrote, and that the original
+/// will not run again. The node then votes at once, and its rooms keep their epochs.
+///
+/// The declaration is a file that names its own birth, so it is void in any further copy of the directory.
+package struct DeclaredMove: Sendable {
+    /// Why the directory cannot be taken for the original.
+    package struct Refusal: Error, CustomStringConvertible { package let description: String }
+
+    private let directory: String
+    private var path: String { directory + "/MOVED" }
+
+    package init(_ directory: String) { self.directory = NodeDirectory.absolute(directory) }
+
+    var isPresent: Bool {
+        guard let birth = try? FileBirth(path) else { return false }
+        return (try? PosixDisk().contents(of: path, limit: 64)) == DeclaredMove.content(birth)
+    }
+
+    /// Declares the move, before the node starts or while it waits. Returns false if the directory is not a copy.
+    ///
+    /// - Parameter afterCrash: accept a copy of a node that had not shut down cleanly.
+    package func declare(afterCrash: Bool) throws -> Bool {
+        guard access(directory + "/meta", F_OK) == 0 || errno != ENOENT else {
+            throw Refusal(description: "\(directory) is not a data directory: run this on the node's machine")
+        }
+        guard let record = try storedRecord() else { return false }
+        let (next, sign) = try DirectoryRecord.begin(directory, after: record, lax: .none)
+        guard sign != nil else { return false }
+        guard next.doubt != .all else {
+            throw Refusal(
+                description: "\(directory) is known to be outdated, incomplete or restored. Stop the node and copy the "
+                    + "original again, or start all other members so that it catches up"
+            )
+        }
+        guard record.isClean || afterCrash else {
+            throw Refusal(
+                description: "\(directory) was copied while its node was running, or after a crash. Stop the original "
+                    + "and copy it again; if it had crashed before the copy began, add --after-crash"
+            )
+        }
+        try write()
+        return true
+    }
+
+    func remove() { unlink(path) }
+
+    /// Reads the record without opening the log, which a waiting node has locked. Nil if a version before 0.3.0 wrote
+    /// the directory.
+    private func storedRecord() throws -> DirectoryRecord? {
+        let file = "\(directory)/meta/\(DirectoryRecord.file)"
+        guard try FileBirth(file) != nil else { return nil }
+        let stored = try PosixDisk().contents(of: file, limit: 4096)
+        guard let bytes = try? stored.withUnsafeBytes({ try MetaFormat.decode(name: DirectoryRecord.file, $0) }) else {
+            throw NodeError.damagedMeta(DirectoryRecord.file)
+        }
+        return try DirectoryRecord.decode(bytes)
+    }
+
+    private func write() throws {
+        remove()
+        let disk = PosixDisk()
+        let file = try disk.open(path, creating: true)
+        defer { disk.close(file) }
+        // The operator may be another user than the node.
+        chmod(path, 0o644)
+        try disk.writeAll(file, DeclaredMove.content(try FileBirth(path) ?? FileBirth()), at: 0)
+        try disk.synchronize(file)
+        try disk.synchronizeDirectory(directory)
+    }
+
+    private static func content(_ birth: FileBirth) -> [UInt8] { Array("\(birth.inode) \(birth.time)\n".utf8) }
+}
