@@ -33,6 +33,11 @@ extension ClusterConfiguration {
         package var subscriptions = 2_000_000
         /// Maximum number of rooms with state per partition.
         package var roomsPerPartition = 65_536
+        /// Stored rooms that one user may create in a partition, and named cursors in a room. 0: any number.
+        package var roomsPerUser = 0
+        package var cursorsPerUser = 0
+        /// Bytes of undelivered messages that a room keeps for a webhook, even beyond its retention.
+        package var webhookBacklog = 256 << 20
         /// Maximum bytes of the head of an HTTP request.
         package var httpHead = 16 << 10
         /// Maximum bytes of the body of an HTTP request.
@@ -148,6 +153,25 @@ extension ClusterConfiguration.Limits {
             \.roomsPerPartition,
             16...10_000_000,
             "Rooms with state in one partition; beyond it a publish to a new room is refused."
+        ),
+        .integer(
+            "rooms_per_user",
+            \.roomsPerUser,
+            0...10_000_000,
+            "Stored rooms that one user may create in one partition; 0: any number."
+        ),
+        .integer(
+            "cursors_per_user",
+            \.cursorsPerUser,
+            0...10_000,
+            "Named cursors that one user may create in one room; 0: any number."
+        ),
+        .size(
+            "webhook_backlog",
+            \.webhookBacklog,
+            (4 << 10)...(1 << 40),
+            zero: "only what retention keeps",
+            "Undelivered messages that a room keeps for a webhook, even beyond its retention."
         ),
         .size("http_head", \.httpHead, 1024...(1 << 20), "Head of an HTTP request; a larger one gets 431."),
         .size("http_body", \.httpBody, 1024...(64 << 20), "Body of an HTTP request; a larger one gets 413."),

@@ -23,14 +23,18 @@ package struct PublishCommand: Equatable, Sendable {
     package var body: ArraySlice<UInt8>
     /// Nil unless the message changes its room's table.
     package var terms: TableTerms?
+    /// The user to whom the producer, the idempotency key and a new room belong.
+    package var author: Author
 
     package init(
         room: RoomName,
         producer: ProducerStamp? = nil,
         idempotencyKey: ArraySlice<UInt8> = [],
         body: ArraySlice<UInt8>,
-        terms: TableTerms? = nil
+        terms: TableTerms? = nil,
+        author: Author = .unknown
     ) {
+        self.author = author
         self.terms = terms
         self.room = room
         self.producer = producer
@@ -43,6 +47,7 @@ package struct PublishCommand: Equatable, Sendable {
         if producer != nil { flags |= 1 }
         if !idempotencyKey.isEmpty { flags |= 2 }
         if terms != nil { flags |= 4 }
+        if author.isKnown { flags |= 8 }
         writer.write(flags)
         writer.writeBytes(room.bytes)
         if let producer {
@@ -52,6 +57,7 @@ package struct PublishCommand: Equatable, Sendable {
         }
         if !idempotencyKey.isEmpty { writer.writeBytes(idempotencyKey) }
         terms?.encode(into: &writer)
+        if author.isKnown { author.encode(into: &writer) }
         writer.writeRaw(body)
     }
 
@@ -68,7 +74,7 @@ package struct PublishCommand: Equatable, Sendable {
     ) throws(DecodeError) {
         var reader = ByteReader(raw)
         let flags = try reader.readByte()
-        guard flags & ~7 == 0 else { throw .unknown(field: "publish flags", value: UInt64(flags)) }
+        guard flags & ~15 == 0 else { throw .unknown(field: "publish flags", value: UInt64(flags)) }
         func slice(_ limit: Int, _ field: StaticStringName) throws(DecodeError) -> ArraySlice<UInt8> {
             let count = try reader.readCount(limit: limit, field)
             let start = data.startIndex + reader.position
@@ -84,6 +90,7 @@ package struct PublishCommand: Equatable, Sendable {
         }
         idempotencyKey = flags & 2 != 0 ? try slice(255, "idempotency key") : []
         terms = flags & 4 != 0 ? try TableTerms(from: &reader) : nil
+        author = flags & 8 != 0 ? try Author(from: &reader) : .unknown
         body = data[(data.startIndex + reader.position)...]
     }
 
@@ -92,19 +99,6 @@ package struct PublishCommand: Equatable, Sendable {
         let count = try reader.readCount(limit: reader.remaining, "publish command")
         let start = reader.position
         try self.init(decoding: try reader.readRaw(count: count), of: data[start..<(start + count)])
-    }
-}
-
-/// The new position of a named consumer's durable cursor. The consumer has acknowledged everything up to it.
-package struct CursorUpdate: Equatable, Sendable {
-    package var room: RoomName
-    package var consumer: [UInt8]
-    package var position: Position
-
-    package init(room: RoomName, consumer: [UInt8], position: Position) {
-        self.room = room
-        self.consumer = consumer
-        self.position = position
     }
 }
 
@@ -131,6 +125,7 @@ package struct CommandBatchWriter {
         case release = 9
         case change = 10
         // Since feature level 4.
+        case detailedCursors = 11
         case expire = 12
     }
 
@@ -163,14 +158,8 @@ package struct CommandBatchWriter {
 
     package mutating func cursors(_ updates: [CursorUpdate]) {
         count += 1
-        writer.write(Tag.cursors.rawValue)
-        writer.writeVarint(UInt64(updates.count))
-        for update in updates {
-            writer.writeBytes(update.room.bytes)
-            writer.writeBytes(update.consumer)
-            writer.write(update.position.epoch)
-            writer.writeVarint(update.position.offset)
-        }
+        writer.write((updates.hasDetails ? Tag.detailedCursors : .cursors).rawValue)
+        updates.encode(into: &writer)
     }
 
     /// Writes the namespaces that apply from this entry on. They are in the log because all replicas must decide alike

@@ -65,13 +65,8 @@ struct CommandReader {
             case .change:
                 defer { publishes += 1 }
                 return .publish(ordinal: publishes, try PublishCommand(from: &reader, of: data))
-            case .cursors:
-                for _ in 0..<(try reader.readCount(limit: 1 << 20, "cursor updates")) {
-                    _ = try reader.readBytes(limit: 1024, "room")
-                    _ = try reader.readBytes(limit: 255, "consumer")
-                    _ = try reader.read(UInt64.self)
-                    _ = try reader.readVarint()
-                }
+            case .cursors: _ = try [CursorUpdate](from: &reader, hasDetails: false)
+            case .detailedCursors: _ = try [CursorUpdate](from: &reader, hasDetails: true)
             case .configure:
                 _ = try reader.read(UInt64.self)
                 _ = try NamespaceTable(from: &reader)

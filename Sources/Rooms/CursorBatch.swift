@@ -20,11 +20,18 @@ package struct CursorBatch {
     package mutating func note(_ update: CursorUpdate) {
         let owner = Owner(room: update.room, consumer: update.consumer)
         if let place = places[owner] {
-            updates[place].position = update.position
+            let former = updates[place]
+            updates[place] = update
+            guard former.position.epoch == update.position.epoch else { return }
+            updates[place].details.failures = max(former.details.failures, update.details.failures)
         } else if updates.count < CursorBatch.limit {
             places[owner] = updates.count
             updates.append(update)
         }
+    }
+
+    package func update(of consumer: [UInt8], in room: RoomName) -> CursorUpdate? {
+        places[Owner(room: room, consumer: consumer)].map { updates[$0] }
     }
 
     /// Empties the batch, and returns the positions in the order in which their consumers came.

@@ -10,6 +10,14 @@ struct CursorTable: Sendable {
         var isOfFormerEpoch = false
         /// From a time when cursors had no users. It belongs to the first one who uses it.
         var isUnowned = false
+        var details = CursorDetails()
+    }
+
+    /// Where a new cursor goes.
+    enum Space: Equatable {
+        case free
+        case replacing([UInt8])
+        case full
     }
 
     /// Tables up to this size have no index and are searched.
@@ -18,13 +26,31 @@ struct CursorTable: Sendable {
     private(set) var rows: [Cursor] = []
     /// Row numbers by consumer. Empty for short tables.
     private var places: [[UInt8]: Int] = [:]
+    /// The numbers of the rows with a backlog limit.
+    private var holding: [Int] = []
 
     var count: Int { rows.count }
+    var hasHolders: Bool { !holding.isEmpty }
+    /// The cursors that keep messages beyond the room's retention.
+    var holders: some Sequence<Cursor> { holding.lazy.map { [rows] in rows[$0] } }
 
     subscript(consumer: [UInt8]) -> Cursor? { (place(of: consumer) ?? unowned(consumer)).map { rows[$0] } }
 
     /// The cursor that has been unused for the longest time.
     var idlest: Cursor? { rows.min { $0.lastTime < $1.lastTime } }
+
+    /// At the room's `limit`, a new cursor replaces the idlest one if that was last used before `idleBefore`. At the
+    /// user's limit, the same goes for the user's own cursors.
+    func space(for author: Author, limit: Int, idleBefore: Timestamp) -> Space {
+        func replace(_ idlest: Cursor?) -> Space {
+            if let idlest, idlest.lastTime < idleBefore { .replacing(idlest.consumer) } else { .full }
+        }
+        if author.limits.cursors > 0 {
+            let own = rows.filter { $0.details.author.user == author.user }
+            if own.count >= author.limits.cursors { return replace(own.min { $0.lastTime < $1.lastTime }) }
+        }
+        return rows.count < limit ? .free : replace(idlest)
+    }
 
     private func place(of consumer: [UInt8]) -> Int? {
         places.isEmpty ? rows.firstIndex { $0.consumer == consumer } : places[consumer]
@@ -41,9 +67,12 @@ struct CursorTable: Sendable {
     /// exist.
     ///
     /// - Parameter restarts: whether a cursor moves back when its room has begun a new epoch.
-    mutating func use(_ consumer: [UInt8], offset: UInt64, at now: Timestamp, restarts: Bool) -> Bool? {
+    mutating func use(_ update: CursorUpdate, at now: Timestamp, restarts: Bool) -> Bool? {
+        let (consumer, offset) = (update.consumer, update.position.offset)
         guard let place = place(of: consumer) ?? unowned(consumer) else { return nil }
         rows[place].lastTime = now
+        rows[place].details.failures = max(rows[place].details.failures, update.details.failures)
+        setBacklogLimit(update.details.backlogLimit, at: place)
         if rows[place].isUnowned {
             if !places.isEmpty {
                 places[rows[place].consumer] = nil
@@ -58,7 +87,20 @@ struct CursorTable: Sendable {
         return true
     }
 
+    private mutating func setBacklogLimit(_ limit: UInt64, at place: Int) {
+        guard rows[place].details.backlogLimit != limit else { return }
+        rows[place].details.backlogLimit = limit
+        holding.removeAll { $0 == place }
+        if limit > 0 { holding.append(place) }
+    }
+
+    /// Cursors that were not used since `time` no longer keep messages.
+    mutating func releaseHolds(unusedSince time: Timestamp) {
+        for place in holding where rows[place].lastTime < time { setBacklogLimit(0, at: place) }
+    }
+
     mutating func append(_ cursor: Cursor) {
+        if cursor.details.backlogLimit > 0 { holding.append(rows.count) }
         rows.append(cursor)
         if !places.isEmpty {
             places[cursor.consumer] = rows.count - 1
@@ -70,7 +112,9 @@ struct CursorTable: Sendable {
     /// Takes a cursor from another system, unless the one of the same name is further, or there are too many.
     mutating func adopt(_ cursor: Cursor, limit: Int) {
         if let place = place(of: cursor.consumer) {
-            if cursor.offset >= rows[place].offset || rows[place].isOfFormerEpoch { rows[place] = cursor }
+            guard cursor.offset >= rows[place].offset || rows[place].isOfFormerEpoch else { return }
+            setBacklogLimit(cursor.details.backlogLimit, at: place)
+            rows[place] = cursor
         } else if rows.count < limit {
             append(cursor)
         }
@@ -98,6 +142,7 @@ struct CursorTable: Sendable {
     }
 
     private mutating func index() {
+        holding = rows.indices.filter { rows[$0].details.backlogLimit > 0 }
         places = [:]
         guard rows.count > CursorTable.short else { return }
         for (place, row) in rows.enumerated() { places[row.consumer] = place }

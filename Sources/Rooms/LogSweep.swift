@@ -122,7 +122,11 @@ package struct LogSweep: Sendable {
     }
 
     private mutating func keep(_ publication: Publication, _ bytesBefore: UInt64, _ room: PartitionState.Room) {
-        guard publication.offset >= room.first, publication.timestamp >= room.horizon(at: time) else { return }
+        guard publication.offset >= room.first else { return }
+        if publication.timestamp < room.horizon(at: time), !room.isHeld {
+            // A hold that ends during the sweep must not leave a hole behind what was collected for it.
+            guard found[room.name]?.runs.last?.publications.last?.offset == publication.offset - 1 else { return }
+        }
         bytes += publication.body.count + 16
         var list = found.removeValue(forKey: room.name) ?? Found(epoch: room.epoch)
         // The room has ended and begun again during the sweep.

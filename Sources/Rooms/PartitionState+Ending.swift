@@ -103,6 +103,10 @@ extension PartitionState {
     private mutating func end(_ slot: Int) -> Bool {
         expire(slot)
         guard rooms[slot].isEmpty else { return false }
+        if rooms[slot].creator != .unknown, schedule.hasMessages(for: rooms[slot].name) {
+            vacancies.remove(slot)
+            return false
+        }
         let idle = max(PartitionState.cursorIdle, rooms[slot].policy.retentionMilliseconds)
         rooms[slot].cursors.removeUnused(since: now - min(now, idle))
         if let oldest = rooms[slot].cursors.idlest {
@@ -110,6 +114,7 @@ extension PartitionState {
             return false
         }
         roomIndex[rooms[slot].name] = nil
+        countRooms(of: rooms[slot].creator, by: -1)
         expiries.remove(slot)
         logStarts.remove(slot)
         vacancies.remove(slot)

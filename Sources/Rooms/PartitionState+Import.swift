@@ -34,6 +34,7 @@ extension PartitionState {
             rooms[slot].epoch = part.epoch
             rooms[slot].producers = ProducerTable()
             rooms[slot].cursors = CursorTable()
+            rooms[slot].lineage = EpochLineage()
             rooms[slot].skip(to: part.first)
         } else if part.publications.isEmpty, part.first > rooms[slot].next {
             rooms[slot].skip(to: part.first)
@@ -41,6 +42,10 @@ extension PartitionState {
         if part.first == rooms[slot].next, !part.publications.isEmpty {
             noteWritten(0, index, isMove: true)
             rooms[slot].append(run: part.publications, index: index, ordinal: ordinal)
+        }
+        if !part.lineage.isEmpty {
+            adopt(PartitionState.identityFormat)
+            rooms[slot].lineage = part.lineage
         }
         for cursor in part.cursors {
             let row = CursorTable.Cursor(
@@ -52,10 +57,11 @@ extension PartitionState {
             )
             rooms[slot].cursors.adopt(row, limit: PartitionState.cursorsPerRoom)
         }
-        for key in part.keys where !rooms[slot].producers.knows(key.key[...]) {
+        for key in part.keys where rooms[slot].producers.offset(ofKey: key.key[...], of: .unknown) == nil {
             rooms[slot].producers.record(
                 producer: nil,
                 key: key.key[...],
+                of: .unknown,
                 offset: key.offset,
                 now: key.time,
                 limits: limits

@@ -22,21 +22,12 @@ extension PartitionState {
 
     private mutating func decide(_ order: RoomOrder) -> PublishOutcome {
         switch order {
-        case .schedule(let room, var message, let delay):
-            // The request is a repeat, and its message has been published in the meantime.
-            if let slot = roomIndex[room],
-                let verdict = rooms[slot].producers.verdict(
-                    producer: nil,
-                    key: message.idempotencyKey[...],
-                    epoch: rooms[slot].epoch,
-                    limits: limits
-                )
-            {
-                return verdict
-            }
-            message.due = max(message.due, now + min(delay, .max - now))
-            return schedule.add(message, to: room) ? .scheduled(message.due) : .scheduleFull
-        case .cancel(let room, let id): return .removed(schedule.remove(id, from: room) == nil ? 0 : 1)
+        case .schedule(let room, let message, let delay): return decide(message, in: room, delay: delay)
+        case .cancel(let room, let id):
+            guard schedule.remove(id, from: room) != nil else { return .removed(0) }
+            // The message may have kept its room from ending.
+            if let slot = roomIndex[room], rooms[slot].isEmpty { vacancies.set(slot, to: now) }
+            return .removed(1)
         case .clearTable(let room): return .removed(UInt64(clearTable(of: room)))
         case .clear(let room):
             guard let slot = roomIndex[room] else { return .removed(0) }
@@ -48,6 +39,28 @@ extension PartitionState {
             expire(slot)
             return .removed(count)
         }
+    }
+
+    private mutating func decide(_ request: ScheduledMessage, in name: RoomName, delay: UInt64) -> PublishOutcome {
+        let author = request.author
+        if author.isKnown { adopt(PartitionState.identityFormat) }
+        // The request is a repeat, and its message has been published in the meantime.
+        if let slot = roomIndex[name],
+            let offset = rooms[slot].producers.offset(ofKey: request.idempotencyKey[...], of: author.user)
+        {
+            return .duplicate(Position(epoch: rooms[slot].epoch, offset: offset))
+        }
+        receipts.expire(now: now, window: limits.keyWindow)
+        let hasReceipts = format >= PartitionState.identityFormat
+        let fingerprint = hasReceipts ? ScheduleReceipts.fingerprint(of: request, in: name, delay: delay) : nil
+        if let fingerprint, let due = receipts[fingerprint] { return .scheduled(due) }
+        // The room counts against the user's limit from now on, while the user can still be refused.
+        if author.limits.rooms > 0, room(name, by: author) == nil { return refusalOfRoom(by: author) ?? .limitReached }
+        var message = request
+        message.due = max(message.due, now + min(delay, .max - now))
+        guard schedule.add(message, to: name) else { return .scheduleFull }
+        if let fingerprint { receipts.add(fingerprint, due: message.due, at: now) }
+        return .scheduled(message.due)
     }
 
     /// - Parameter ordinal: the position of the release among the entry's publishes.
@@ -62,7 +75,7 @@ extension PartitionState {
             var message = schedule.remove(release.id, from: command.room)
         {
             if let slot = room(command.room) {
-                if command.idempotencyKey.isEmpty || !rooms[slot].producers.knows(command.idempotencyKey) {
+                if rooms[slot].producers.offset(ofKey: command.idempotencyKey, of: command.author.user) == nil {
                     let publication = append(command, to: slot, index: index, ordinal: ordinal)
                     return effects.append(.released(command.room, epoch: rooms[slot].epoch, publication))
                 }
@@ -125,7 +138,7 @@ extension PartitionState {
     package mutating func takeRelease(at time: Timestamp) -> Release? {
         schedule.takeDue(at: time).map { row in
             let (key, body) = (row.message.idempotencyKey[...], row.message.body[...])
-            let command = PublishCommand(room: row.room, idempotencyKey: key, body: body)
+            let command = PublishCommand(room: row.room, idempotencyKey: key, body: body, author: row.message.author)
             return Release(id: row.message.id, serial: row.serial, command: command)
         }
     }

@@ -9,6 +9,8 @@ extension PartitionState {
     /// - 2 stores for each cursor whether it belongs to a former epoch.
     /// - 3 adds eras and free room slots, and stores for each mark whether its messages were moved.
     /// - 4 stores for each cursor whether it has no user yet.
+    /// - 5 adds former epochs, the details of cursors, schedule receipts, and the users of rooms, producers,
+    ///   idempotency keys and scheduled messages.
     ///
     /// The schedule and the tables follow at the end once they are used, which takes feature level 3.
     package func encodeSnapshot() -> [UInt8] {
@@ -22,6 +24,7 @@ extension PartitionState {
         namespaces?.encode(into: &writer)
         writer.writeVarint(UInt64(rooms.count))
         let hasSlots = format > PartitionState.firstFormat
+        let hasIdentity = format >= PartitionState.identityFormat
         if hasSlots {
             writer.writeVarint(UInt64(freeSlots.count))
             for slot in freeSlots { writer.writeVarint(UInt64(slot)) }
@@ -50,13 +53,18 @@ extension PartitionState {
                 writer.writeVarint(mark.bytesBefore)
                 if hasSlots { writer.write(UInt8(mark.isMoved ? 1 : 0)) }
             }
-            room.producers.encode(into: &writer)
+            if hasIdentity {
+                room.lineage.encode(into: &writer)
+                writer.writeVarint(room.creator.rawValue)
+            }
+            room.producers.encode(into: &writer, withUsers: hasIdentity)
             writer.writeVarint(UInt64(room.cursors.count))
             for cursor in room.cursors.rows {
                 writer.writeBytes(cursor.consumer)
                 writer.writeVarint(cursor.offset)
                 writer.writeVarint(cursor.lastTime)
                 writer.write(UInt8(cursor.isOfFormerEpoch ? 1 : 0) | (cursor.isUnowned ? 2 : 0))
+                if hasIdentity { cursor.details.encode(into: &writer) }
             }
         }
         relays.encode(into: &writer)
@@ -65,7 +73,8 @@ extension PartitionState {
             writer.writeVarint(row.index)
             writer.writeVarint(UInt64(row.ordinal))
         }
-        if !schedule.isUnused || !tables.isEmpty { schedule.encode(into: &writer) }
+        if hasIdentity { receipts.encode(into: &writer) }
+        if !schedule.isUnused || !tables.isEmpty { schedule.encode(into: &writer, withUsers: hasIdentity) }
         if !tables.isEmpty { encodeTables(into: &writer) }
         return writer.bytes
     }
@@ -104,6 +113,7 @@ extension PartitionState {
         // A room takes several bytes, a free slot at least one.
         let count = try reader.readCount(limit: min(1 << 30, reader.remaining), "rooms")
         let hasSlots = format > PartitionState.firstFormat
+        let hasIdentity = format >= PartitionState.identityFormat
         rooms = Array(repeating: .free, count: count)
         var isFree = [Bool](repeating: false, count: count)
         if hasSlots {
@@ -144,7 +154,12 @@ extension PartitionState {
                     )
                 )
             }
-            room.producers = try ProducerTable(from: &reader)
+            if hasIdentity {
+                room.lineage = try EpochLineage(from: &reader)
+                room.creator = UserKey(rawValue: try reader.readVarint())
+                countRooms(of: room.creator, by: 1)
+            }
+            room.producers = try ProducerTable(from: &reader, withUsers: hasIdentity)
             for _ in 0..<(try reader.readCount(limit: PartitionState.cursorsPerRoom, "cursors")) {
                 let consumer = try reader.readBytes(limit: ConsumerName.limit, "consumer")
                 let (offset, lastTime) = (try reader.readVarint(), try reader.readVarint())
@@ -155,7 +170,8 @@ extension PartitionState {
                         offset: offset,
                         lastTime: lastTime,
                         isOfFormerEpoch: flags & 1 != 0,
-                        isUnowned: flags & 2 != 0
+                        isUnowned: flags & 2 != 0,
+                        details: hasIdentity ? try CursorDetails(from: &reader) : CursorDetails()
                     )
                 )
             }
@@ -177,7 +193,8 @@ extension PartitionState {
                 Rejected(index: try reader.readVarint(), ordinal: UInt32(clamping: try reader.readVarint()))
             )
         }
-        if !reader.isAtEnd { schedule = try Schedule(from: &reader) }
+        if hasIdentity { receipts = try ScheduleReceipts(from: &reader) }
+        if !reader.isAtEnd { schedule = try Schedule(from: &reader, withUsers: hasIdentity) }
         if !reader.isAtEnd { try restoreTables(from: &reader) }
         try reader.expectEnd()
     }

@@ -26,11 +26,18 @@ package struct PartitionState: Sendable {
     package static let endingFormat: UInt8 = 3
     /// From this format on, the positions of consumers belong to users.
     static let userFormat: UInt8 = 4
-    package static let newestFormat = userFormat
+    /// From this format on, message ids outlive epochs, commands have authors, and cursors have details.
+    package static let identityFormat: UInt8 = 5
+    package static let newestFormat = identityFormat
 
     /// The newest format that all programs of a feature level can read.
     package static func format(at featureLevel: UInt16) -> UInt8 {
-        featureLevel < 2 ? firstFormat : featureLevel < 3 ? endingFormat : userFormat
+        switch featureLevel {
+        case ...1: firstFormat
+        case 2: endingFormat
+        case 3: userFormat
+        default: identityFormat
+        }
     }
 
     package let partition: PartitionID
@@ -53,6 +60,7 @@ package struct PartitionState: Sendable {
     var eras = RoomEras()
     var relays = RelayStreams<PublishOutcome>()
     var schedule = Schedule()
+    var receipts = ScheduleReceipts()
     var tables = RoomTables()
     /// Publishes in the retained log that were rejected, by log index and position among the entry's publishes.
     var rejected: Deque<Rejected> = []
@@ -81,6 +89,8 @@ package struct PartitionState: Sendable {
     var vacancies = SlotQueue()
     /// By room: no key of its table expires before this.
     var keyExpiries = SlotQueue()
+    /// The number of rooms by creator.
+    private var roomsOfUsers: [UserKey: Int] = [:]
     /// Approximate size of all retained messages in the log.
     package internal(set) var retainedBytes = 0
     /// Approximate size of all messages that were dropped since this value was created.
@@ -199,8 +209,11 @@ package struct PartitionState: Sendable {
             case .change:
                 applyChange(try PublishCommand(from: &reader, of: data), index, ordinal, &effects)
                 ordinal += 1
-            case .cursors:
-                try applyCursors(&reader, &effects)
+            case .cursors, .detailedCursors:
+                let hasDetails = tag == CommandBatchWriter.Tag.detailedCursors.rawValue
+                if hasDetails { adopt(PartitionState.identityFormat) }
+                let updates = try [CursorUpdate](from: &reader, hasDetails: hasDetails)
+                effects.append(.cursorsMoved(updates.count { applyCursor($0) }))
             case .configure:
                 let seed = try reader.read(UInt64.self)
                 if epochSeed == 0 { epochSeed = seed }
@@ -223,10 +236,7 @@ package struct PartitionState: Sendable {
                 guard format <= PartitionState.newestFormat else {
                     throw .unknown(field: "partition format", value: UInt64(format))
                 }
-                if format >= PartitionState.userFormat, self.format < PartitionState.userFormat {
-                    for slot in rooms.indices { rooms[slot].cursors.disown() }
-                }
-                self.format = max(self.format, format)
+                adopt(format)
             case .end:
                 try applyEnd(&reader, &effects)
             case .move:
@@ -242,6 +252,16 @@ package struct PartitionState: Sendable {
                 throw .unknown(field: "command", value: UInt64(tag))
             }
         }
+    }
+
+    /// A command that needs a format also adopts it. Its sender knows that the cluster has the feature level, and may
+    /// have learned that before the owner.
+    mutating func adopt(_ newer: UInt8) {
+        guard newer > format else { return }
+        if newer >= PartitionState.userFormat, format < PartitionState.userFormat {
+            for slot in rooms.indices { rooms[slot].cursors.disown() }
+        }
+        format = newer
     }
 
     /// Decides a command that a relay may have sent before, and answers a repeat with the first outcome.
@@ -274,6 +294,7 @@ package struct PartitionState: Sendable {
         _ command: PublishCommand,
         _ effects: inout [Effect]
     ) {
+        if command.author.isKnown { adopt(PartitionState.identityFormat) }
         if format > PartitionState.firstFormat { relays.resumeLooks(now: now) }
         switch relays.verdict(relay, sequence) {
         case .fresh: break
@@ -297,10 +318,11 @@ package struct PartitionState: Sendable {
         }
         let outcome: PublishOutcome
         var publication: Publication?
-        if let slot = room(command.room) {
+        if let slot = room(command.room, by: command.author) {
             if let verdict = rooms[slot].producers.verdict(
                 producer: command.producer,
                 key: command.idempotencyKey,
+                of: command.author.user,
                 epoch: rooms[slot].epoch,
                 limits: limits
             ) {
@@ -314,7 +336,7 @@ package struct PartitionState: Sendable {
                 outcome = .appended(Position(epoch: rooms[slot].epoch, offset: appended.offset))
             }
         } else {
-            outcome = .limitReached
+            outcome = refusalOfRoom(by: command.author) ?? .limitReached
         }
         if publication == nil { rejected.append(Rejected(index: index, ordinal: ordinal)) }
         relays.record(relay, sequence, outcome, acknowledgedBelow: seen, now: now)
@@ -329,14 +351,30 @@ package struct PartitionState: Sendable {
         )
     }
 
+    /// Returns why the user cannot create another room, or nil if they can.
+    func refusalOfRoom(by author: Author) -> PublishOutcome? {
+        let limit = author.limits.rooms
+        if limit > 0, roomsOfUsers[author.user, default: 0] >= limit { return .tooManyRoomsOfUser }
+        return roomCount < limits.roomsPerPartition ? nil : .limitReached
+    }
+
+    mutating func countRooms(of creator: UserKey, by change: Int) {
+        guard creator != .unknown else { return }
+        let count = roomsOfUsers[creator, default: 0] + change
+        assert(count >= 0, "each room is counted once")
+        roomsOfUsers[creator] = count > 0 ? count : nil
+    }
+
     /// Returns the slot of `name`, and creates the room if necessary. Returns nil if there are too many rooms.
-    mutating func room(_ name: RoomName) -> Int? {
+    mutating func room(_ name: RoomName, by author: Author = .unknown) -> Int? {
         if let slot = roomIndex[name] { return slot }
-        guard roomCount < limits.roomsPerPartition else { return nil }
+        guard refusalOfRoom(by: author) == nil else { return nil }
         let owned = name.compacted()
         let policy = namespaces?.policy(for: owned) ?? NamespacePolicy()
         let era = eras.begin(owned)
         var room = Room(name: owned, epoch: epoch(of: owned, in: era), policy: policy)
+        if author.limits.rooms > 0 { room.creator = author.user }
+        countRooms(of: room.creator, by: 1)
         let slot: Int
         if let free = freeSlots.popLast() {
             slot = Int(free)
@@ -377,6 +415,8 @@ package struct PartitionState: Sendable {
         var due = Timestamp.max
         let retention = rooms[slot].policy.retentionMilliseconds
         if retention > 0 { due = now.later(by: retention) }
+        // A backlog that has reached its limit leaves older messages to retention.
+        if rooms[slot].isHeld { due = min(due, rooms[slot].nextTrim) }
         if !command.idempotencyKey.isEmpty { due = min(due, now.later(by: limits.keyWindow)) }
         if command.producer != nil { due = min(due, now.later(by: ProducerTable.producerIdle)) }
         // Keep an earlier due time: `expire` then finds out what is due next.
@@ -398,6 +438,13 @@ package struct PartitionState: Sendable {
     private mutating func beginEpochs(_ seed: UInt64) {
         epochSeed = seed
         for slot in rooms.indices where rooms[slot].epoch != 0 {
+            if format >= PartitionState.identityFormat {
+                let head = head(of: rooms[slot].name)
+                rooms[slot].lineage.close(
+                    at: Position(epoch: head.epoch, offset: head.next - 1),
+                    retainingFrom: head.first
+                )
+            }
             rooms[slot].epoch = epoch(of: rooms[slot].name)
             rooms[slot].cursors.beginEpoch()
         }
@@ -405,6 +452,7 @@ package struct PartitionState: Sendable {
 
     mutating func finishExpiry() {
         relays.expire(now: now)
+        receipts.expire(now: now, window: limits.keyWindow)
         dropBelowFloor()
     }
 
@@ -413,6 +461,7 @@ package struct PartitionState: Sendable {
         roomVisits += 1
         let before = rooms[slot].marks.first
         let retained = rooms[slot].retainedBytes
+        rooms[slot].cursors.releaseHolds(unusedSince: now - min(now, PartitionState.cursorIdle))
         rooms[slot].trim(now: now)
         noteRetained(slot, before: retained)
         if !rooms[slot].producers.isEmpty { rooms[slot].producers.expire(now: now, limits: limits) }
@@ -441,52 +490,6 @@ package struct PartitionState: Sendable {
 
     /// The log's time at an entry to which messages were moved.
     func clock(ofMove index: LogIndex) -> Timestamp { milestones.last { $0.index <= index }?.clock ?? 0 }
-
-    private mutating func applyCursors(
-        _ reader: inout ByteReader,
-        _ effects: inout [Effect]
-    ) throws(DecodeError) {
-        let count = try reader.readCount(limit: 1 << 20, "cursor updates")
-        var moved = 0
-        for _ in 0..<count {
-            let name = RoomName(try reader.readBytes(limit: 1024, "room"))
-            let consumer = knownName(of: try reader.readBytes(limit: ConsumerName.limit, "consumer"))
-            let epoch = try reader.read(UInt64.self)
-            let offset = try reader.readVarint()
-            // An acknowledgement that arrives after its room has ended must not create the room again.
-            if format > PartitionState.firstFormat, head(of: name).epoch != epoch { continue }
-            // A consumer may have a cursor in a room that never had a message.
-            guard let slot = room(name), rooms[slot].epoch == epoch, offset < rooms[slot].next else { continue }
-            let restarts = format >= PartitionState.userFormat
-            if let hasMoved = rooms[slot].cursors.use(consumer, offset: offset, at: now, restarts: restarts) {
-                moved += hasMoved ? 1 : 0
-            } else if makeRoomForCursor(slot) {
-                rooms[slot].cursors.append(CursorTable.Cursor(consumer: consumer, offset: offset, lastTime: now))
-                moved += 1
-            }
-        }
-        effects.append(.cursorsMoved(moved))
-    }
-
-    private func knownName(of consumer: [UInt8]) -> [UInt8] {
-        format < PartitionState.userFormat ? ConsumerName.withoutUser(consumer) : consumer
-    }
-
-    /// Removes the cursor that was unused for the longest time, if the room has too many and that time is long enough.
-    /// Returns whether a new cursor fits.
-    private mutating func makeRoomForCursor(_ slot: Int) -> Bool {
-        if rooms[slot].cursors.count < PartitionState.cursorsPerRoom { return true }
-        guard let spare = spareCursor(slot) else { return false }
-        rooms[slot].cursors.remove(spare.consumer)
-        return true
-    }
-
-    private func spareCursor(_ slot: Int) -> CursorTable.Cursor? {
-        guard format > PartitionState.firstFormat, let idlest = rooms[slot].cursors.idlest,
-            idlest.lastTime.later(by: PartitionState.cursorSpare) <= now
-        else { return nil }
-        return idlest
-    }
 
     private mutating func trimTail() {
         while tailBytes > tailBytesMax, let row = tailOrder.popFirst() {
@@ -529,7 +532,7 @@ package struct PartitionState: Sendable {
         return mix | 1
     }
 
-    /// The epoch of a room, its first retained offset and its next one.
+    /// The epoch of a room, its first stored offset and its next one.
     package func head(of room: RoomName) -> RoomHead {
         guard let slot = roomIndex[room] else { return RoomHead(epoch: epoch(of: room), first: 1, next: 1) }
         return RoomHead(epoch: rooms[slot].epoch, first: rooms[slot].first, next: rooms[slot].next)
@@ -542,7 +545,9 @@ package struct PartitionState: Sendable {
         var head = head(of: room)
         guard let slot = roomIndex[room] else { return head }
         let horizon = rooms[slot].horizon(at: time)
-        if rooms[slot].lastTime < horizon {
+        if rooms[slot].isHeld {
+            head.first = rooms[slot].firstRetained(at: time)
+        } else if rooms[slot].lastTime < horizon {
             head.first = head.next
         } else {
             for mark in rooms[slot].marks {
@@ -558,33 +563,8 @@ package struct PartitionState: Sendable {
         roomIndex[room].map { rooms[$0].horizon(at: time) } ?? 0
     }
 
-    /// The offset of a named consumer's durable cursor, or nil if there is none.
-    package func cursor(_ consumer: [UInt8], in room: RoomName) -> UInt64? { row(consumer, in: room)?.offset }
-
-    /// Whether the room has begun a new epoch since the consumer's cursor last moved. The consumer may then have missed
-    /// messages.
-    package func isCursorOfFormerEpoch(_ consumer: [UInt8], in room: RoomName) -> Bool {
-        row(consumer, in: room)?.isOfFormerEpoch ?? false
-    }
-
-    /// The update that makes a cursor without a user belong to the first one who subscribes with it. Nil if it needs
-    /// none. Of a former epoch, it needs none either: the consumer begins anew, and its first position claims the
-    /// cursor. The old offset would stand for messages of the new epoch, which the consumer would miss.
-    package func claim(of consumer: [UInt8], in room: RoomName) -> CursorUpdate? {
-        guard let cursor = row(consumer, in: room), cursor.isUnowned, !cursor.isOfFormerEpoch else { return nil }
-        let position = Position(epoch: head(of: room).epoch, offset: cursor.offset)
-        return CursorUpdate(room: room, consumer: consumer, position: position)
-    }
-
-    /// Whether the room has no space for the cursor of a new consumer.
-    package func refusesCursor(in room: RoomName) -> Bool {
-        guard let slot = roomIndex[room] else { return roomCount >= roomLimit }
-        return rooms[slot].cursors.count >= PartitionState.cursorsPerRoom && spareCursor(slot) == nil
-    }
-
-    private func row(_ consumer: [UInt8], in room: RoomName) -> CursorTable.Cursor? {
-        guard let slot = roomIndex[room] else { return nil }
-        return rooms[slot].cursors[knownName(of: consumer)]
+    package func lineage(of room: RoomName) -> EpochLineage {
+        roomIndex[room].map { rooms[$0].lineage } ?? EpochLineage()
     }
 
     package enum TailRead: Sendable {

@@ -27,6 +27,8 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     case unmet(condition: UInt64)
     /// The room has as many keys as it may, or the partition's tables would take more than `KeyedTable.bytesMax`.
     case tableFull
+    /// The user has created as many rooms in the partition as `UserLimits` allow. Since feature level 4.
+    case tooManyRoomsOfUser
 
     package func encode(into writer: inout ByteWriter) {
         func position(_ tag: UInt8, _ position: Position) {
@@ -57,6 +59,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
             writer.write(UInt8(10))
             writer.writeVarint(condition)
         case .tableFull: writer.write(UInt8(11))
+        case .tooManyRoomsOfUser: writer.write(UInt8(12))
         }
     }
 
@@ -75,6 +78,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case 9: self = .removed(try reader.readVarint())
         case 10: self = .unmet(condition: try reader.readVarint())
         case 11: self = .tableFull
+        case 12: self = .tooManyRoomsOfUser
         default: throw .unknown(field: "publish outcome", value: UInt64(tag))
         }
     }
@@ -82,6 +86,9 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
 
 /// The idempotent producers and idempotency keys of one room. Only changed when entries are applied. Independent of the
 /// retention of messages.
+///
+/// Producers and keys belong to users. Those of the unknown user, which include all from before feature level 4, count
+/// for everybody. Backends and clients are limited separately, so that clients cannot crowd out a backend's entries.
 struct ProducerTable: Sendable {
     /// Number of publishes per producer whose offsets are remembered (Kafka's NUM_BATCHES_TO_RETAIN is 5).
     static let ringSize = 8
@@ -95,101 +102,119 @@ struct ProducerTable: Sendable {
         /// Offsets of sequences `lastSequence - ring.count + 1 ... lastSequence`.
         var ring: Deque<UInt64>
         var lastTime: Timestamp
+
+        mutating func advance(to stamp: ProducerStamp, offset: UInt64, at now: Timestamp) {
+            if stamp.epoch != epoch { ring.removeAll() }
+            (epoch, lastSequence, lastTime) = (stamp.epoch, stamp.sequence, now)
+            ring.append(offset)
+            if ring.count > ProducerTable.ringSize { ring.removeFirst() }
+        }
+    }
+
+    private struct Name: Hashable, Sendable {
+        var user: UserKey
+        var bytes: ArraySlice<UInt8>
+
+        var withoutUser: Name { Name(user: .unknown, bytes: bytes) }
+        /// A copy that does not keep a whole log entry in memory.
+        var compacted: Name { Name(user: user, bytes: Array(bytes)[...]) }
+        /// Producers of the same pool share a limit.
+        var pool: UserKey { user == .unknown || user == .backend ? user : .anonymous }
     }
 
     private struct Key: Sendable {
-        var key: [UInt8]
+        var name: Name
         var time: Timestamp
     }
 
-    private var producers: [ArraySlice<UInt8>: Producer] = [:]
+    private var producers: [Name: Producer] = [:]
     /// Producers in order of first use, for a deterministic iteration order.
-    private var order: [ArraySlice<UInt8>] = []
-    private var keys: [ArraySlice<UInt8>: UInt64] = [:]
-    private var keyOrder: Deque<Key> = []
+    private var order: [Name] = []
+    private var keys: [Name: UInt64] = [:]
+    /// Oldest first.
+    private var backendKeys: Deque<Key> = []
+    private var otherKeys: Deque<Key> = []
 
     /// The number of producers and keys.
-    var count: Int { order.count + keyOrder.count }
-    var isEmpty: Bool { order.isEmpty && keyOrder.isEmpty }
+    var count: Int { order.count + backendKeys.count + otherKeys.count }
+    var isEmpty: Bool { count == 0 }
 
-    func knows(_ key: ArraySlice<UInt8>) -> Bool { keys[key] != nil }
+    /// The offset of the message that was published with this idempotency key.
+    func offset(ofKey key: ArraySlice<UInt8>, of user: UserKey) -> UInt64? {
+        let name = Name(user: user, bytes: key)
+        return key.isEmpty ? nil : keys[name] ?? keys[name.withoutUser]
+    }
 
     /// Checks a publish before it is appended. Returns nil if it may be appended.
     func verdict(
         producer stamp: ProducerStamp?,
         key: ArraySlice<UInt8>,
+        of user: UserKey,
         epoch roomEpoch: UInt64,
         limits: RoomLimits
     ) -> PublishOutcome? {
         if let stamp {
-            guard let known = producers[stamp.id] else {
-                if stamp.sequence != 0 { return .unknownProducer }
-                return order.count >= limits.producersPerRoom ? .limitReached : keyVerdict(key, roomEpoch)
-            }
-            if stamp.epoch < known.epoch { return .fenced(currentEpoch: known.epoch) }
-            if stamp.epoch > known.epoch {
-                return stamp.sequence == 0 ? keyVerdict(key, roomEpoch) : .sequenceGap(expected: 0)
-            }
-            if stamp.sequence <= known.lastSequence {
-                let back = known.lastSequence - stamp.sequence
-                guard back < UInt64(known.ring.count) else { return .duplicateUnknownOffset }
-                let offset = known.ring[known.ring.count - 1 - Int(back)]
-                return .duplicate(Position(epoch: roomEpoch, offset: offset))
-            }
-            if stamp.sequence != known.lastSequence + 1 {
-                return .sequenceGap(expected: known.lastSequence + 1)
+            let name = Name(user: user, bytes: stamp.id)
+            let own = producers[name]
+            if let verdict = verdict(on: stamp, after: own ?? producers[name.withoutUser], roomEpoch) { return verdict }
+            if own == nil, order.count >= limits.producersPerRoom,
+                order.count(where: { $0.pool == name.pool }) >= limits.producersPerRoom
+            {
+                return .limitReached
             }
         }
-        return keyVerdict(key, roomEpoch)
+        return offset(ofKey: key, of: user).map { .duplicate(Position(epoch: roomEpoch, offset: $0)) }
     }
 
-    private func keyVerdict(_ key: ArraySlice<UInt8>, _ epoch: UInt64) -> PublishOutcome? {
-        guard !key.isEmpty, let offset = keys[key] else { return nil }
-        return .duplicate(Position(epoch: epoch, offset: offset))
+    private func verdict(on stamp: ProducerStamp, after known: Producer?, _ roomEpoch: UInt64) -> PublishOutcome? {
+        guard let known else { return stamp.sequence == 0 ? nil : .unknownProducer }
+        if stamp.epoch < known.epoch { return .fenced(currentEpoch: known.epoch) }
+        if stamp.epoch > known.epoch { return stamp.sequence == 0 ? nil : .sequenceGap(expected: 0) }
+        if stamp.sequence <= known.lastSequence {
+            let back = known.lastSequence - stamp.sequence
+            guard back < UInt64(known.ring.count) else { return .duplicateUnknownOffset }
+            return .duplicate(Position(epoch: roomEpoch, offset: known.ring[known.ring.count - 1 - Int(back)]))
+        }
+        return stamp.sequence == known.lastSequence + 1 ? nil : .sequenceGap(expected: known.lastSequence + 1)
     }
 
     /// Remembers that a publish with this stamp and key was appended at `offset`.
     mutating func record(
         producer stamp: ProducerStamp?,
         key: ArraySlice<UInt8>,
+        of user: UserKey,
         offset: UInt64,
         now: Timestamp,
         limits: RoomLimits
     ) {
         if let stamp {
-            if var known = producers[stamp.id], known.epoch == stamp.epoch {
-                producers[stamp.id] = nil
-                known.lastSequence = stamp.sequence
-                known.ring.append(offset)
-                if known.ring.count > ProducerTable.ringSize { known.ring.removeFirst() }
-                known.lastTime = now
-                producers[stamp.id] = known
-            } else {
-                let id = Array(stamp.id)[...]
-                if producers[id] == nil { order.append(id) }
-                producers[id] = Producer(
-                    epoch: stamp.epoch,
-                    lastSequence: stamp.sequence,
-                    ring: [offset],
-                    lastTime: now
-                )
+            let name = Name(user: user, bytes: stamp.id)
+            if producers[name]?.advance(to: stamp, offset: offset, at: now) == nil {
+                // The user continues with a copy of a producer without a user, and so cannot fence others with it.
+                var producer = producers[name.withoutUser] ?? Producer(epoch: 0, lastSequence: 0, ring: [], lastTime: 0)
+                producer.advance(to: stamp, offset: offset, at: now)
+                let owned = name.compacted
+                order.append(owned)
+                producers[owned] = producer
             }
         }
         if !key.isEmpty {
-            let owned = Array(key)
-            keys[owned[...]] = offset
-            keyOrder.append(Key(key: owned, time: now))
+            add(Key(name: Name(user: user, bytes: key).compacted, time: now), offset: offset)
             expireKeys(now: now, limits)
         }
     }
 
+    private mutating func add(_ key: Key, offset: UInt64) {
+        keys[key.name] = offset
+        if key.name.user == .backend { backendKeys.append(key) } else { otherKeys.append(key) }
+    }
+
     private mutating func expireKeys(now: Timestamp, _ limits: RoomLimits) {
-        while let oldest = keyOrder.first,
-            keyOrder.count > limits.keysPerRoom || now > oldest.time + limits.keyWindow
-        {
-            keys[oldest.key[...]] = nil
-            keyOrder.removeFirst()
+        func isOldestOver(_ queue: Deque<Key>) -> Bool {
+            queue.first.map { queue.count > limits.keysPerRoom || now > $0.time + limits.keyWindow } ?? false
         }
+        while isOldestOver(backendKeys) { keys[backendKeys.removeFirst().name] = nil }
+        while isOldestOver(otherKeys) { keys[otherKeys.removeFirst().name] = nil }
     }
 
     /// Removes producers and keys that have expired at the log's time `now`.
@@ -202,46 +227,58 @@ struct ProducerTable: Sendable {
 
     /// When `expire` will next remove something, or `.max` for never.
     func nextExpiry(_ limits: RoomLimits) -> Timestamp {
-        var due = keyOrder.first.map { $0.time.later(by: limits.keyWindow) } ?? .max
+        var due = min(backendKeys.first?.time ?? .max, otherKeys.first?.time ?? .max).later(by: limits.keyWindow)
         for id in order { due = min(due, (producers[id]?.lastTime ?? 0).later(by: ProducerTable.producerIdle)) }
         return due
     }
 
     /// Whether `expire` would remove everything.
     func isOver(at time: Timestamp, _ limits: RoomLimits) -> Bool {
-        if let newest = keyOrder.last, newest.time.later(by: limits.keyWindow) > time { return false }
+        for case let newest? in [backendKeys.last, otherKeys.last] where newest.time.later(by: limits.keyWindow) > time
+        {
+            return false
+        }
         return order.allSatisfy { isIdle($0, time) }
     }
 
-    private func isIdle(_ id: ArraySlice<UInt8>, _ now: Timestamp) -> Bool {
+    private func isIdle(_ id: Name, _ now: Timestamp) -> Bool {
         guard let known = producers[id] else { return true }
         return now > known.lastTime + ProducerTable.producerIdle
     }
 
-    func encode(into writer: inout ByteWriter) {
+    func encode(into writer: inout ByteWriter, withUsers: Bool) {
+        func write(_ name: Name) {
+            assert(withUsers || name.user == .unknown, "users come with the format that stores them")
+            if withUsers { writer.writeVarint(name.user.rawValue) }
+            writer.writeBytes(name.bytes)
+        }
         writer.writeVarint(UInt64(order.count))
         for id in order {
             guard let known = producers[id] else { continue }
-            writer.writeBytes(id)
+            write(id)
             writer.writeVarint(known.epoch)
             writer.writeVarint(known.lastSequence)
             writer.writeVarint(known.lastTime)
             writer.writeVarint(UInt64(known.ring.count))
             for offset in known.ring { writer.writeVarint(offset) }
         }
-        writer.writeVarint(UInt64(keyOrder.count))
-        for entry in keyOrder {
-            writer.writeBytes(entry.key)
-            writer.writeVarint(entry.time)
-            writer.writeVarint(keys[entry.key[...]] ?? 0)
+        writer.writeVarint(UInt64(backendKeys.count + otherKeys.count))
+        for key in [backendKeys, otherKeys].joined() {
+            write(key.name)
+            writer.writeVarint(key.time)
+            writer.writeVarint(keys[key.name] ?? 0)
         }
     }
 
     init() {}
 
-    init(from reader: inout ByteReader) throws(DecodeError) {
+    init(from reader: inout ByteReader, withUsers: Bool) throws(DecodeError) {
+        func name(_ field: StaticStringName) throws(DecodeError) -> Name {
+            let user = withUsers ? UserKey(rawValue: try reader.readVarint()) : .unknown
+            return Name(user: user, bytes: try reader.readBytes(limit: 255, field)[...])
+        }
         for _ in 0..<(try reader.readCount(limit: ProducerTable.decodedMax, "producers")) {
-            let id = try reader.readBytes(limit: 255, "producer id")[...]
+            let id = try name("producer id")
             let epoch = try reader.readVarint()
             let sequence = try reader.readVarint()
             let time = try reader.readVarint()
@@ -252,11 +289,9 @@ struct ProducerTable: Sendable {
             order.append(id)
             producers[id] = Producer(epoch: epoch, lastSequence: sequence, ring: ring, lastTime: time)
         }
-        for _ in 0..<(try reader.readCount(limit: ProducerTable.decodedMax, "idempotency keys")) {
-            let key = try reader.readBytes(limit: 255, "idempotency key")
-            let time = try reader.readVarint()
-            keys[key[...]] = try reader.readVarint()
-            keyOrder.append(Key(key: key, time: time))
+        for _ in 0..<(try reader.readCount(limit: 2 * ProducerTable.decodedMax, "idempotency keys")) {
+            let key = Key(name: try name("idempotency key"), time: try reader.readVarint())
+            add(key, offset: try reader.readVarint())
         }
     }
 }

@@ -22,6 +22,9 @@ package struct Publication: Equatable, Sendable {
     package var timestamp: Timestamp
     /// An encoded `MessageBody`. Only client connections decode it.
     package var body: ArraySlice<UInt8>
+    /// The epoch in which the message was published, or 0 if that is the room's current one. A hub sets it on messages
+    /// that it has read (`EpochLineage`). It is neither stored nor transmitted.
+    package var formerEpoch: UInt64 = 0
 
     @inlinable package init(offset: UInt64, timestamp: Timestamp, body: ArraySlice<UInt8>) {
         self.offset = offset
@@ -205,6 +208,9 @@ package struct MessageBody: Equatable, Sendable {
 }
 
 extension Publication {
+    /// The epoch in the message's id, given the room's current one.
+    package func origin(in epoch: UInt64) -> UInt64 { formerEpoch == 0 ? epoch : formerEpoch }
+
     /// Whether the message's own time to live has passed.
     package func isStale(at now: Timestamp) -> Bool {
         let ttl = MessageBody.timeToLive(of: body)

@@ -41,6 +41,7 @@ package enum RoomOrder: Equatable, Sendable {
             begin(.schedule)
             writer.writeVarint(delay)
             message.encode(into: &writer)
+            if message.author.isKnown { message.author.encode(into: &writer) }
         case .cancel(_, let id):
             begin(.cancel)
             writer.writeBytes(id)
@@ -57,7 +58,9 @@ package enum RoomOrder: Equatable, Sendable {
         switch Tag(rawValue: tag) {
         case .schedule:
             let delay = try reader.readVarint()
-            self = .schedule(room, try ScheduledMessage(from: &reader), delay: delay)
+            var message = try ScheduledMessage(from: &reader)
+            if !reader.isAtEnd { message.author = try Author(from: &reader) }
+            self = .schedule(room, message, delay: delay)
         case .cancel: self = .cancel(room, id: try reader.readBytes(limit: ScheduledMessage.idLimit, "schedule id"))
         case .clear: self = .clear(room)
         case .clearTable: self = .clearTable(room)

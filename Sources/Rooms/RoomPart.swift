@@ -42,6 +42,8 @@ package struct RoomPart: Equatable, Sendable {
     package var publications: [Publication]
     package var cursors: [Cursor]
     package var keys: [Key]
+    /// Empty below feature level 4.
+    package var lineage = EpochLineage()
 
     package init(
         room: RoomName,
@@ -89,6 +91,7 @@ package struct RoomPart: Equatable, Sendable {
             writer.writeVarint(key.offset)
             writer.writeVarint(key.time)
         }
+        if !lineage.isEmpty { lineage.encode(into: &writer) }
         return writer.bytes
     }
 
@@ -118,6 +121,7 @@ package struct RoomPart: Equatable, Sendable {
             let key = try reader.readBytes(limit: 255, "idempotency key")
             keys.append(Key(key: key, offset: try reader.readVarint(), time: try reader.readVarint()))
         }
+        if !reader.isAtEnd { lineage = try EpochLineage(from: &reader) }
         try reader.expectEnd()
     }
 

@@ -32,6 +32,9 @@ extension PartitionState {
         var marks: Deque<Mark> = []
         var producers = ProducerTable()
         var cursors = CursorTable()
+        var lineage = EpochLineage()
+        /// The user whose limit the room counts against, if there was a limit.
+        var creator = UserKey.unknown
         var policy: NamespacePolicy
         /// The newest messages, up to `next - 1` without holes. Not part of the replicated state.
         var tail: Deque<Publication> = []
@@ -69,9 +72,10 @@ extension PartitionState {
         }
 
         /// Approximate size of the retained messages in the log.
-        var retainedBytes: Int {
-            guard let first = marks.first else { return 0 }
-            return Int(bytes - first.bytesBefore) + Int(next - first.offset) * (name.count + 48)
+        var retainedBytes: Int { marks.first.map(size(from:)) ?? 0 }
+
+        private func size(from mark: Mark) -> Int {
+            Int(bytes - mark.bytesBefore) + Int(next - mark.offset) * (name.count + 48)
         }
 
         /// Messages with an earlier timestamp have expired at `time`.
@@ -81,12 +85,16 @@ extension PartitionState {
 
         /// When something in this room expires next, or `.max` for never.
         func nextExpiry(_ limits: RoomLimits) -> Timestamp {
-            var due = producers.isEmpty ? .max : producers.nextExpiry(limits)
-            if policy.retentionMilliseconds > 0, first < next {
-                let oldest = marks.count > 1 ? min(marks[1].timestamp, lastTime) : lastTime
-                due = min(due, oldest.later(by: policy.retentionMilliseconds))
-            }
+            var due = min(nextTrim, producers.isEmpty ? .max : producers.nextExpiry(limits))
+            for holder in cursors.holders { due = min(due, holder.lastTime.later(by: PartitionState.cursorIdle)) }
             return due
+        }
+
+        /// When retention by time next removes messages, or `.max` for never.
+        var nextTrim: Timestamp {
+            guard policy.retentionMilliseconds > 0, first < firstHeld else { return .max }
+            let oldest = marks.count > 1 ? min(marks[1].timestamp, lastTime) : lastTime
+            return oldest.later(by: policy.retentionMilliseconds)
         }
 
         /// Appends a message. If `isTimed` is true, runs also cover a limited time, so that expired messages can be
@@ -113,6 +121,7 @@ extension PartitionState {
                 producers.record(
                     producer: command.producer,
                     key: command.idempotencyKey,
+                    of: command.author.user,
                     offset: offset,
                     now: now,
                     limits: limits
@@ -168,29 +177,60 @@ extension PartitionState {
             return time - mark.timestamp >= policy.retentionMilliseconds / PartitionState.marksPerRetention
         }
 
-        /// Applies retention. This is exact for a limit by count, while limits by time and size remove whole runs.
+        /// Applies retention, as far as no cursor holds the messages.
         mutating func trim(now: Timestamp) {
-            var floor = first
-            if policy.retentionCount > 0, next > policy.retentionCount {
-                floor = max(floor, next - policy.retentionCount)
-            }
-            if policy.retentionBytes > 0 || policy.retentionMilliseconds > 0 {
-                var keep = 0
-                while keep + 1 < marks.count {
-                    let tooBig =
-                        policy.retentionBytes > 0 && bytes - marks[keep + 1].bytesBefore >= policy.retentionBytes
-                    let tooOld =
-                        policy.retentionMilliseconds > 0
-                        && marks[keep + 1].timestamp + policy.retentionMilliseconds < now
-                    guard tooBig || tooOld else { break }
-                    keep += 1
-                }
-                if keep > 0 { floor = max(floor, marks[keep].offset) }
-                if policy.retentionMilliseconds > 0, lastTime + policy.retentionMilliseconds < now { floor = next }
-            }
+            let retained = firstRetained(at: now)
+            let floor = retained > first && isHeld ? min(retained, firstHeld) : retained
             guard floor > first else { return }
             first = floor
             dropMarks()
+        }
+
+        /// The first offset that the policy retains. This is exact for a limit by count, while limits by time and size
+        /// remove whole runs.
+        func firstRetained(at now: Timestamp) -> UInt64 {
+            let (count, size, time) = (policy.retentionCount, policy.retentionBytes, policy.retentionMilliseconds)
+            if time > 0, lastTime + time < now { return next }
+            let floor = count > 0 && next > count ? max(first, next - count) : first
+            let run = lastLaterRun {
+                size > 0 && bytes - $0.bytesBefore >= size || time > 0 && $0.timestamp + time < now
+            }
+            return max(floor, run?.offset ?? 0)
+        }
+
+        /// Goes through the runs after the first one while `isPassed` is true, and returns the last of them.
+        private func lastLaterRun(where isPassed: (Mark) -> Bool) -> Mark? {
+            guard marks.count > 1, isPassed(marks[1]) else { return nil }
+            var (low, high) = (1, marks.count)
+            while high - low > 1 {
+                // Only a held room has many runs beyond its retention.
+                let probe = isHeld ? (low + high) / 2 : low + 1
+                if isPassed(marks[probe]) { low = probe } else { high = probe }
+            }
+            return marks[low]
+        }
+
+        /// Whether a cursor may keep messages beyond retention. Only its own consumer reads those.
+        var isHeld: Bool { cursors.hasHolders }
+
+        /// The first offset that a cursor holds within its backlog limit, or `next`.
+        private var firstHeld: UInt64 {
+            cursors.holders.reduce(next) { floor, holder in
+                let run = lastLaterRun { size(from: $0) >= holder.details.backlogLimit }
+                return min(floor, max(holder.offset + 1, run?.offset ?? 0))
+            }
+        }
+
+        func backlog(after cursor: UInt64, at now: Timestamp) -> ConsumerBacklog {
+            let start = max(cursor + 1, first)
+            guard start < next, let run = lastLaterRun(where: { $0.offset <= start }) ?? marks.first else {
+                return ConsumerBacklog()
+            }
+            return ConsumerBacklog(
+                messages: next - start,
+                bytes: UInt64(size(from: run)) / (next - run.offset) * (next - start),
+                exceedsRetention: start < firstRetained(at: now)
+            )
         }
 
         private mutating func dropMarks() {

@@ -60,6 +60,8 @@ package struct Schedule: Sendable {
         queue.set(slot, to: row.message.due, rank: UInt32(truncatingIfNeeded: row.serial))
     }
 
+    func hasMessages(for room: RoomName) -> Bool { slots[room] != nil }
+
     func serial(of id: [UInt8], in room: RoomName) -> UInt64? { slots[room]?[id].flatMap { rows[$0]?.serial } }
 
     /// Returns the message if it was there.
@@ -151,24 +153,26 @@ package struct Schedule: Sendable {
 
     // MARK: Bytes
 
-    func encode(into writer: inout ByteWriter) {
+    func encode(into writer: inout ByteWriter, withUsers: Bool) {
         writer.writeVarint(lastSerial)
         writer.writeVarint(UInt64(count))
         for row in rows.compactMap({ $0 }).sorted(by: { $0.serial < $1.serial }) {
             writer.writeVarint(row.serial)
             writer.writeBytes(row.room.bytes)
             row.message.encode(into: &writer)
+            if withUsers { row.message.author.encode(into: &writer) }
         }
     }
 
     init() {}
 
-    init(from reader: inout ByteReader) throws(DecodeError) {
+    init(from reader: inout ByteReader, withUsers: Bool) throws(DecodeError) {
         lastSerial = try reader.readVarint()
         for _ in 0..<(try reader.readCount(limit: reader.remaining, "scheduled messages")) {
             let number = try reader.readVarint()
             let room = RoomName(try reader.readBytes(limit: 1024, "room"))
-            let message = try ScheduledMessage(from: &reader)
+            var message = try ScheduledMessage(from: &reader)
+            if withUsers { message.author = try Author(from: &reader) }
             guard number <= lastSerial, serial(of: message.id, in: room) == nil else { throw .malformed("schedule") }
             insert(Row(room: room, message: message, serial: number))
         }

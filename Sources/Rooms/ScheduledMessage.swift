@@ -12,6 +12,8 @@ package struct ScheduledMessage: Equatable, Sendable {
     package var idempotencyKey: [UInt8]
     /// An encoded `MessageBody`.
     package var body: [UInt8]
+    /// Not part of `encode`, because lists of messages do not show it.
+    package var author = Author.unknown
 
     package init(id: [UInt8], due: Timestamp, idempotencyKey: [UInt8] = [], body: [UInt8]) {
         self.id = id

@@ -37,7 +37,8 @@ extension RequestError {
             ClientError(
                 code: 107,
                 message:
-                    "limit reached: \(PartitionState.cursorsPerRoom) named cursors per room, or rooms per partition"
+                    "limit reached: \(PartitionState.cursorsPerRoom) named cursors per room, or rooms per partition, "
+                    + "or this user's cursors_per_user or rooms_per_user"
             )
         case .messageTooLarge(let limit):
             ClientError(code: 107, message: "message too large: the limit is \(limit) bytes")
@@ -65,6 +66,11 @@ extension PublishOutcome {
         case .unknownProducer:
             ClientError(code: 107, message: "unknown producer: begin at sequence 0 with a higher epoch")
         case .limitReached: ClientError(code: 107, message: "limit reached: rooms per partition or producers per room")
+        case .tooManyRoomsOfUser:
+            ClientError(
+                code: 107,
+                message: "limit reached: this user has created limits.rooms_per_user rooms; use one that exists"
+            )
         case .scheduleFull:
             ClientError(
                 code: 107,

@@ -1,0 +1,48 @@
+import Primitives
+
+/// The former epochs in which a room's messages were published. A message's id names that epoch, so it stays the same
+/// when the room begins another one.
+///
+/// Example: a backup has the messages 1 to 7 of epoch A. After the restore, the room has epoch B, and its messages are
+/// B-8, B-9 and so on. The lost message A-8 cannot be mistaken for the new B-8.
+package struct EpochLineage: Equatable, Sendable {
+    /// With more epochs within a room's retention, the oldest messages change their ids.
+    private static let limit = 128
+
+    /// The last surviving message of each epoch, oldest first.
+    private var ends: [Position] = []
+
+    package init() {}
+
+    package var isEmpty: Bool { ends.isEmpty }
+
+    /// Notes that an epoch has ended at `end`, when the room retained its messages from `first` on.
+    package mutating func close(at end: Position, retainingFrom first: UInt64 = 1) {
+        if end.offset > ends.last?.offset ?? 0 { ends.append(end) }
+        ends = ends.filter { $0.offset >= first }.suffix(EpochLineage.limit)
+    }
+
+    /// Marks the messages that were published in a former epoch.
+    package func mark(_ publications: inout [Publication]) {
+        for index in publications.indices {
+            let offset = publications[index].offset
+            if let end = ends.first(where: { offset <= $0.offset }) { publications[index].formerEpoch = end.epoch }
+        }
+    }
+
+    package func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(UInt64(ends.count))
+        for end in ends {
+            writer.write(end.epoch)
+            writer.writeVarint(end.offset)
+        }
+    }
+
+    package init(from reader: inout ByteReader) throws(DecodeError) {
+        for _ in 0..<(try reader.readCount(limit: EpochLineage.limit, "former epochs")) {
+            let end = Position(epoch: try reader.read(), offset: try reader.readVarint())
+            guard end.offset > ends.last?.offset ?? 0 else { throw .malformed("former epochs") }
+            ends.append(end)
+        }
+    }
+}

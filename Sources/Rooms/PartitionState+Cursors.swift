@@ -1,0 +1,99 @@
+import Primitives
+
+/// The messages that a room keeps for a consumer with a backlog limit.
+package struct ConsumerBacklog: Equatable, Sendable {
+    package var messages: UInt64
+    /// Their approximate size in the log.
+    package var bytes: UInt64
+    /// Retention would have removed some of them.
+    package var exceedsRetention: Bool
+
+    package init(messages: UInt64 = 0, bytes: UInt64 = 0, exceedsRetention: Bool = false) {
+        self.messages = messages
+        self.bytes = bytes
+        self.exceedsRetention = exceedsRetention
+    }
+}
+
+/// Creates, moves and looks up the cursors of named consumers.
+extension PartitionState {
+    /// Returns whether the cursor has moved or is new.
+    mutating func applyCursor(_ update: CursorUpdate) -> Bool {
+        var update = update
+        update.consumer = knownName(of: update.consumer)
+        let position = update.position
+        // An acknowledgement that arrives after its room has ended must not create the room again.
+        if format > PartitionState.firstFormat, head(of: update.room).epoch != position.epoch { return false }
+        // A consumer may have a cursor in a room that never had a message.
+        guard let slot = room(update.room, by: update.details.author), rooms[slot].epoch == position.epoch,
+            position.offset < rooms[slot].next
+        else { return false }
+        let changesHolds = update.details.backlogLimit > 0 || rooms[slot].isHeld
+        // A hold must not bring back expired messages, which a sweep may have passed over already.
+        if changesHolds { expire(slot) }
+        defer { if changesHolds { expire(slot) } }
+        if let hasMoved = rooms[slot].cursors.use(update, at: now, restarts: format >= PartitionState.userFormat) {
+            return hasMoved
+        }
+        switch space(forCursorOf: update.details.author, in: slot) {
+        case .full: return false
+        case .replacing(let idle): rooms[slot].cursors.remove(idle)
+        case .free: break
+        }
+        rooms[slot].cursors.append(
+            CursorTable.Cursor(
+                consumer: update.consumer,
+                offset: position.offset,
+                lastTime: now,
+                details: update.details
+            )
+        )
+        return true
+    }
+
+    private func space(forCursorOf author: Author, in slot: Int) -> CursorTable.Space {
+        let idleBefore = format > PartitionState.firstFormat ? now - min(now, PartitionState.cursorSpare) : 0
+        return rooms[slot].cursors.space(for: author, limit: PartitionState.cursorsPerRoom, idleBefore: idleBefore)
+    }
+
+    private func knownName(of consumer: [UInt8]) -> [UInt8] {
+        format < PartitionState.userFormat ? ConsumerName.withoutUser(consumer) : consumer
+    }
+
+    private func row(_ consumer: [UInt8], in room: RoomName) -> CursorTable.Cursor? {
+        guard let slot = roomIndex[room] else { return nil }
+        return rooms[slot].cursors[knownName(of: consumer)]
+    }
+
+    /// The offset of a named consumer's durable cursor, or nil if there is none.
+    package func cursor(_ consumer: [UInt8], in room: RoomName) -> UInt64? { row(consumer, in: room)?.offset }
+
+    package func cursorDetails(_ consumer: [UInt8], in room: RoomName) -> CursorDetails {
+        row(consumer, in: room)?.details ?? CursorDetails()
+    }
+
+    /// Whether the room has begun a new epoch since the consumer's cursor last moved. The consumer may then have missed
+    /// messages.
+    package func isCursorOfFormerEpoch(_ consumer: [UInt8], in room: RoomName) -> Bool {
+        row(consumer, in: room)?.isOfFormerEpoch ?? false
+    }
+
+    /// The update that makes a cursor without a user belong to the first one who subscribes with it. Nil if it needs
+    /// none. A cursor of a former epoch is claimed later, when the subscription that announces the new one stores it.
+    package func claim(of consumer: [UInt8], in room: RoomName) -> CursorUpdate? {
+        guard let cursor = row(consumer, in: room), cursor.isUnowned, !cursor.isOfFormerEpoch else { return nil }
+        let position = Position(epoch: head(of: room).epoch, offset: cursor.offset)
+        return CursorUpdate(room: room, consumer: consumer, position: position)
+    }
+
+    /// Whether the room has no space for a new cursor of this user.
+    package func refusesCursor(in room: RoomName, of author: Author = .unknown) -> Bool {
+        guard let slot = roomIndex[room] else { return refusalOfRoom(by: author) != nil }
+        return space(forCursorOf: author, in: slot) == .full
+    }
+
+    package func backlog(of consumer: [UInt8], in name: RoomName) -> ConsumerBacklog {
+        guard let slot = roomIndex[name], let cursor = cursor(consumer, in: name) else { return ConsumerBacklog() }
+        return rooms[slot].backlog(after: cursor, at: now)
+    }
+}
