@@ -63,6 +63,8 @@ extension ClusterConfiguration {
         case automatic
         /// 1...256.
         case count(Int)
+
+        package static let max = 256
     }
 
     /// `[[node]]`: one node of the cluster.
@@ -241,7 +243,8 @@ extension Setting<ClusterConfiguration.Cluster> {
         assign: { node, section in
             switch node {
             case .string("auto"): section.threads = .automatic
-            case .integer(let count) where (1...256).contains(count): section.threads = .count(count)
+            case .integer(let count) where (1...ClusterConfiguration.ThreadCount.max).contains(count):
+                section.threads = .count(count)
             default: return Refusal(reason: "must be \"auto\" or 1...256")
             }
             return nil

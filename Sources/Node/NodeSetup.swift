@@ -46,14 +46,20 @@ struct NodeSetup: Sendable {
 
     /// Starts the node's event loops.
     func makeLoops() -> Shards {
-        let threads = configuration.threads(for: own, cores: System.coreCount)
+        let usable = min(System.coreCount, CPULimit.processors() ?? .max)
+        var threads = configuration.threads(for: own, cores: System.coreCount)
+        if configuration.cluster.threads == .automatic { threads = min(threads, usable) }
+        if case let most = ClusterConfiguration.ThreadCount.max, threads > most {
+            logger.notice("the node runs \(most) shards, which is the maximum, on \(threads) processors")
+            threads = most
+        }
         vencejo_bound_heap(Int32(threads + 2))
         return Shards(
             count: threads,
             uring: configuration.cluster.ioUring ? .whereFaster : .never,
             // If the process has a CPU limit, polling would use it up, and all threads would have to wait. With one
             // processor, they would wait for the polling thread.
-            pollsIfBusy: configuration.cluster.busyPolling && System.coreCount > 1 && !CPULimit.isSet()
+            pollsIfBusy: configuration.cluster.busyPolling && usable > 1 && !CPULimit.isSet()
         )
     }
 }

@@ -4,19 +4,19 @@ import Testing
 
 @Suite struct CPULimitTests {
     @Test(
-        "CPU limits of containers and services are found",
+        "CPU limits of containers and services, and the affinity mask, bound the usable processors",
         arguments: [
-            ("0::/\n", "", "cpu.max", "150000 100000\n", true),
-            ("0::/\n", "", "cpu.max", "max 100000\n", false),
-            ("0::/system.slice/a:b.service\n", "/system.slice/a:b.service", "cpu.max", "50000 100000\n", true),
-            ("0::/system.slice/vencejo.service\n", "/system.slice/other.service", "cpu.max", "50000 100000\n", false),
-            ("0::/broker.slice/vencejo.service\n", "/broker.slice", "cpu.max", "50000 100000\n", true),
-            ("12:pids:/docker/5f2e\n4:cpu,cpuacct:/docker/5f2e\n", "/cpu", "cpu.cfs_quota_us", "200000\n", true),
-            ("4:cpu,cpuacct:/docker/5f2e\n", "/cpu/docker/5f2e", "cpu.cfs_quota_us", "200000\n", true),
-            ("4:cpu,cpuacct:/\n", "/cpu", "cpu.cfs_quota_us", "-1\n", false),
+            ("0::/\n", "", "cpu.max", "150000 100000\n", 2),
+            ("0::/\n", "", "cpu.max", "max 100000\n", 0),
+            ("0::/system.slice/a:b.service\n", "/system.slice/a:b.service", "cpu.max", "50000 100000\n", 1),
+            ("0::/system.slice/vencejo.service\n", "/system.slice/other.service", "cpu.max", "50000 100000\n", 0),
+            ("0::/broker.slice/vencejo.service\n", "/broker.slice", "cpu.max", "50000 100000\n", 1),
+            ("12:pids:/docker/5f2e\n4:cpu,cpuacct:/docker/5f2e\n", "/cpu", "cpu.cfs_quota_us", "200000\n", 2),
+            ("4:cpu,cpuacct:/docker/5f2e\n", "/cpu/docker/5f2e", "cpu.cfs_quota_us", "200000\n", 2),
+            ("4:cpu,cpuacct:/\n", "/cpu", "cpu.cfs_quota_us", "-1\n", 0),
         ]
     )
-    func limits(_ groups: String, _ folder: String, _ file: String, _ content: String, _ isSet: Bool) throws {
+    func limits(_ groups: String, _ folder: String, _ file: String, _ content: String, _ quota: Int) throws {
         var template = Array("/tmp/vencejo-limit-XXXXXX".utf8CString)
         let root = String(cString: try #require(mkdtemp(&template)))
         var made = [root]
@@ -34,6 +34,10 @@ import Testing
         }
         try write("proc/self", "cgroup", groups)
         try write("sys/fs/cgroup" + folder, file, content)
-        #expect(CPULimit.isSet(root: root) == isSet)
+        #expect(CPULimit.isSet(root: root) == (quota > 0))
+        for (mask, allowed) in [("ffffffff,00000005", 34), ("10", 1)] {
+            try write("proc/self", "status", "Name:\tvencejo\nCpus_allowed:\t\(mask)\n")
+            #expect(CPULimit.processors(root: root) == (quota > 0 ? min(quota, allowed) : allowed))
+        }
     }
 }
