@@ -1,5 +1,4 @@
 import FoundationEssentials
-import Glibc
 import Logging
 
 /// Writes each message as a JSON object on a line of its own, for programs that collect logs:
@@ -20,9 +19,7 @@ package struct JSONLogHandler: LogHandler {
     }
 
     package func log(event: LogEvent) {
-        let line = JSONLogHandler.line(event, label: label, metadata, at: Date())
-        // Lines of several threads do not mix, because each is written at once.
-        line.withContiguousStorageIfAvailable { _ = write(STDERR_FILENO, $0.baseAddress, $0.count) }
+        LogOutput.standardError.write(JSONLogHandler.line(event, label: label, metadata, at: Date()))
     }
 
     package static func line(_ event: LogEvent, label: String, _ metadata: Logger.Metadata, at time: Date) -> [UInt8] {

@@ -43,6 +43,9 @@ package enum NodeMetrics {
             Metric("node_info", .gauge, "1, with the node's mode and version as labels.", by: ["mode", "version"]) {
                 [([$0.mode.rawValue, NodeReport.version], 1)]
             },
+            Metric("log_lines_dropped_total", .counter, "Log messages that standard error did not take in time.") { _ in
+                LogOutput.standardError.droppedLines
+            },
             Metric("slo_seconds", .gauge, "Service level objectives of cluster.toml, to compare with.", by: "objective")
             {
                 [

@@ -1,3 +1,5 @@
+import Admin
+import Dispatch
 import Glibc
 import Logging
 
@@ -19,6 +21,7 @@ struct StopRequest: Sendable {
             for await _ in signals {
                 if isStopping {
                     logger.warning("stopping at once")
+                    LogOutput.standardError.flush(timeout: .milliseconds(100))
                     _exit(1)
                 }
                 isStopping = true

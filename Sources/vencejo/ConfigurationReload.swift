@@ -48,7 +48,7 @@ struct ThresholdLogHandler: LogHandler {
     init(label: String, format: ClusterConfiguration.LogFormat) {
         output =
             switch format {
-            case .text: StreamLogHandler.standardError(label: label)
+            case .text: StreamLogHandler(label: label, stream: LogOutput.standardError)
             case .json: JSONLogHandler(label: label)
             }
         // The logger has already compared the message with `logLevel`.

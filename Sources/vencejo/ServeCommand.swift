@@ -1,3 +1,4 @@
+import Admin
 import ArgumentParser
 import CPosixShims
 import ClusterConfiguration
@@ -68,6 +69,10 @@ struct ServeCommand: AsyncParsableCommand {
         let format = configuration.admin.logFormat
         LoggingSystem.bootstrap { ThresholdLogHandler(label: $0, format: format) }
         let logger = Logger(label: name)
+        // The node outlives the reader of its log.
+        signal(SIGPIPE, SIG_IGN)
+        let output = LogOutput.standardError
+        output.reportDrops { logger.warning("\($0) log lines were dropped, because standard error did not take them") }
         do {
             // In Redis mode, a node stores nothing and may have no writable directory.
             if configuration.mode != .redis { try DirectoryTree.make(configuration.nodes[index].dataDirectory) }
@@ -75,11 +80,11 @@ struct ServeCommand: AsyncParsableCommand {
         } catch is CancellationError {
             return
         } catch NodeError.left(let name) {
-            Output.error("vencejo: \(NodeError.left(name))")
+            output.write("vencejo: \(NodeError.left(name))\n")
             throw ExitCode(NodeError.leftStatus)
         } catch {
-            Output.error("vencejo: \(name) does not start: \(error)")
-            if let hint = ServeCommand.hint(for: error, configuration.nodes[index]) { Output.error(hint) }
+            output.write("vencejo: \(name) does not start: \(error)\n")
+            if let hint = ServeCommand.hint(for: error, configuration.nodes[index]) { output.write(hint + "\n") }
             throw ExitCode.failure
         }
     }

@@ -1,0 +1,40 @@
+import Admin
+import Dispatch
+import Glibc
+import OwnThread
+import Testing
+
+@Suite(.ownThread) struct LogOutputTests {
+    @Test("a stalled reader gets whole lines in order, and then how many it has missed", arguments: [0, O_NONBLOCK])
+    func stalledReader(flags: Int32) throws {
+        var ends: [Int32] = [0, 0]
+        try #require(pipe(&ends) == 0 && fcntl(ends[1], F_SETFL, flags) == 0)
+        let reader = try #require(fdopen(ends[0], "r"))
+        let output = LogOutput(descriptor: ends[1], capacity: 256 << 10)
+        output.reportDrops { [unowned output] in output.write("-\($0)\n") }
+        let padding = String(repeating: " ", count: 1000)
+        for number in 0..<2000 { output.write("\(number)\(padding)\n") }
+        output.flush(timeout: .milliseconds(10))
+        try #require(output.droppedLines > 0)
+
+        var (numbers, missed) = ([Int](), 0)
+        var buffer = [CChar](repeating: 0, count: 2000)
+        while numbers.count + missed < 2000 {
+            try #require(fgets(&buffer, 2000, reader) != nil)
+            let number = atol(buffer)
+            if number < 0 { missed -= number } else { numbers.append(number) }
+        }
+        #expect(numbers == Set(numbers).sorted() && missed == Int(output.droppedLines))
+        output.flush(timeout: .seconds(60))
+        fclose(reader)
+        close(ends[1])
+    }
+
+    @Test("lines that cannot be written are counted")
+    func failingWrites() {
+        let output = LogOutput(descriptor: -1)
+        for _ in 0..<3 { output.write("line\n") }
+        output.flush(timeout: .seconds(60))
+        #expect(output.droppedLines == 3)
+    }
+}
