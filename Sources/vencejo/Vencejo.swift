@@ -18,7 +18,7 @@ struct Vencejo: AsyncParsableCommand {
             RebalanceCommand.self, MoveCommand.self, LeaveCommand.self, ForgetCommand.self, WeightCommand.self,
             ClientsCommand.self, RevokeCommand.self, AuditCommand.self,
             KeysCommand.self, TokenCommand.self, ImportCommand.self, BackupCommand.self, RestoreCommand.self,
-            RecoverCommand.self, TakeoverCommand.self, LogCommand.self,
+            RecoverCommand.self, AdoptCommand.self, TakeoverCommand.self, LogCommand.self,
             ConfigCommand.self, ExplainCommand.self,
         ]
     )

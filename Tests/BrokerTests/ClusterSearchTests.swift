@@ -34,6 +34,24 @@ import Testing
         #expect(search.step(at: start) == .found(["n1": NodeID(1), "n2": NodeID(22)]))
     }
 
+    @Test("a declared move needs a majority, and nobody who knows the original or a later state")
+    func declaredMove() {
+        let others = [NodeID(2): "n2", NodeID(3): "n3", NodeID(4): "n4"]
+        var search = search(.member(others: others, isCopy: true, isAlone: false), cluster: cluster)
+        let (member, later) = (Introduction(standing: .member, cluster: cluster), start + .seconds(60))
+        search.declareMove(at: start)
+        search.meet("n2", NodeID(2), member)
+        #expect(search.step(at: later) == .wait(["n3", "n4"]))
+        search.meet("n3", NodeID(3), member)
+        #expect(search.step(at: start) == .wait(["n4"]))
+        #expect(search.step(at: later) == .enter)
+        var duplicate = search
+        duplicate.refused("duplicate: 'n1' is connected and was heard just now", at: later)
+        #expect(duplicate.step(at: later + .seconds(1)) == .wait(["n4"]))
+        search.wentBack("n2 knows better")
+        #expect(search.step(at: later) == .wait(["n4"]))
+    }
+
     @Test("a node with an empty directory ends when the others have a cluster, and is told to join")
     func lateFounder() {
         var search = search(.founding)

@@ -4,6 +4,7 @@ import Foundation
 import LogFormat
 import Primitives
 import Testing
+import VencejoClient
 
 @testable import vencejo
 
@@ -45,6 +46,21 @@ extension ProcessCluster {
     func copy(_ source: String, to target: String) async throws {
         let (exit, lines) = try await Executable.run("/bin/cp", ["-a", source, target])
         guard exit == .code(0) else { throw ClusterFailure("cp: \(lines)") }
+    }
+
+    /// Declares that the node's directory was moved.
+    func adopt(_ index: Int, _ flags: String...) async throws -> (exit: ChildProcess.Exit, lines: [String]) {
+        let command = ["adopt", "--node", nodes[index].id, "--original-is-off", "--config", configurationPath]
+        return try await Executable.run(command + flags, environment: options.environment)
+    }
+
+    /// Publishes to a stored room, whose position shows what has become of the disks.
+    @discardableResult
+    func publishOnce(by index: Int = 0) async throws -> RoomPosition {
+        let client = try await client(index, alone: true) { $0.requestMilliseconds = 30_000 }
+        let position = try await client.publish("lobby", Array("1".utf8)).position
+        await client.close()
+        return try #require(position)
     }
 
     /// The next start of the node believes that its machine was started meanwhile.

@@ -60,6 +60,42 @@ extension RealProcesses {
             return offsets
         }
 
+        @Test("a node can return to Redis mode until the takeover is finished, and not later", .timeLimit(.minutes(2)))
+        func fence() async throws {
+            var options = RunMode.redis.options
+            options.nodes = 1
+            try await ProcessCluster.run(options) { cluster in
+                func expectRefusal(by evidence: String, _ child: ChildProcess) async throws {
+                    try #require(try await eventually(within: 30) { child.exit != nil })
+                    #expect(await child.wait() == .code(78))
+                    let reason = cluster.log(0).last { $0.contains("configured for Redis mode") }
+                    #expect(reason?.contains("\(evidence) says that a cluster has taken over") == true)
+                }
+                #expect(try await Self.takeover(cluster, "begin").exit == .code(0))
+                try await Self.restart(0, cluster)
+                await cluster.stop(0)
+                try await cluster.startAndAwaitReady()
+                try await Self.restart(0, cluster)
+                try await cluster.publishOnce()
+                #expect(try await Self.finish(cluster).exit == .code(0))
+                await cluster.stop(0)
+
+                let empty = ["serve", "--config", cluster.configurationPath, "--data", cluster.directory + "/empty"]
+                try await expectRefusal(by: "Redis", cluster.start(0, arguments: empty))
+                cluster.redis?.stop()
+                try await expectRefusal(by: cluster.nodes[0].data, cluster.start(0))
+
+                // Without its directory and without Redis, a node finds out later.
+                let unaware = try cluster.start(0, arguments: empty)
+                #expect(try await eventually(within: 30) { (try? await cluster.status(0)) != nil })
+                cluster.pause(0)
+                try cluster.redis?.start()
+                _ = try cluster.redis?.command(["SET", "chat_system:taken-over", "test"])
+                cluster.resume(0)
+                try await expectRefusal(by: "Redis", unaware)
+            }
+        }
+
         @Test(
             "nodes leave Redis one by one under load, with positions, consumers and idempotency keys",
             .timeLimit(.minutes(4))

@@ -1,0 +1,54 @@
+import Broker
+import ClusterConfiguration
+import Primitives
+import SWIM
+import Testing
+
+@testable import Node
+
+/// Where a node looks for the other members.
+@Suite struct MemberAddressesTests {
+    private var remembered: MemberList {
+        var list = MemberList(nodes: [
+            ClusterNode(id: NodeID(1), name: "n1", host: "192.0.2.1", meshPort: 7946),
+            ClusterNode(id: NodeID(2), name: "n2", host: "two.example", meshPort: 7946),
+        ])
+        for number: UInt64 in 1...2 {
+            list.gossip[NodeID(number)] = GossipAddress(host: "192.0.2.\(number)", port: 7947)
+        }
+        return list
+    }
+
+    /// `hosts` are those of n1, n2 … in the file of n1.
+    private func isElsewhere(_ hosts: String..., seeds: [String] = [], isCopy: Bool) -> Bool {
+        let listed = hosts.enumerated().map { index, host in
+            var node = ClusterConfiguration.Node()
+            (node.id, node.host, node.meshPort, node.gossipPort) = ("n\(index + 1)", host, 7946, 7947)
+            return node
+        }
+        return MemberAddresses.isElsewhere(
+            listed[0],
+            listed: listed,
+            seeds: seeds,
+            remembered: remembered,
+            isCopy: isCopy
+        )
+    }
+
+    @Test("a node forgets the members' addresses only if its file leads to none of them", arguments: [false, true])
+    func elsewhere(isCopy: Bool) {
+        #expect(isElsewhere("198.51.100.1", "198.51.100.2", isCopy: isCopy))
+        #expect(isElsewhere("198.51.100.1", isCopy: isCopy) == isCopy)
+        #expect(!isElsewhere("192.0.2.1", isCopy: isCopy))
+        #expect(!isElsewhere("198.51.100.1", "two.example", isCopy: isCopy))
+        #expect(!isElsewhere("198.51.100.1", seeds: ["192.0.2.2"], isCopy: isCopy))
+        #expect(!isElsewhere("198.51.100.1", seeds: ["two.example:7947"], isCopy: isCopy))
+    }
+
+    @Test("a member's host name is resolved again, because it may stand for another machine here")
+    func names() {
+        let addresses = MemberAddresses(listed: [], isRelocated: false)
+        #expect(addresses.gossipSeeds(remembered, own: "n1") == ["two.example:7947"])
+        #expect(addresses.gossipSeeds(remembered, own: "n2") == ["192.0.2.1:7947"])
+    }
+}
