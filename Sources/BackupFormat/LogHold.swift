@@ -73,12 +73,14 @@ package struct LogHold: Sendable {
         return wanted.keys.sorted().compactMap { grant($0, at: now) }
     }
 
-    /// The drops that are held back.
-    package var held: [Drop] { wanted.map { Drop(group: $0.key, below: $0.value) } }
+    /// The entries that are only kept for backups.
+    package var held: [(group: GroupID, entries: Range<LogIndex>)] {
+        wanted.map { ($0.key, min(granted[$0.key] ?? 0, $0.value)..<$0.value) }
+    }
 
     /// Gives up the log of the largest groups until the rest fits into `budget`. The next increment takes them whole.
     ///
-    /// - Parameter sizes: the bytes that each of the held drops would free.
+    /// - Parameter sizes: the bytes of each group's `held` entries.
     package mutating func shrink(to budget: Int, sizes: [GroupID: Int]) -> [Drop] {
         var total = sizes.values.reduce(0, +)
         var drops: [Drop] = []

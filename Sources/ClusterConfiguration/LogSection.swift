@@ -18,6 +18,9 @@ extension ClusterConfiguration {
         package var tailRingBytes = 4 << 20
         /// Stored publishes are refused if the volume has fewer free bytes than this.
         package var minFreeDisk = 256 << 20
+        /// Bytes of log that a node keeps only for the next incremental backup, and for how long after a backup.
+        package var backupHoldSize = 1 << 30
+        package var backupHoldTime = Interval.seconds(25 * 3600)
 
         package init() {}
     }
@@ -125,6 +128,20 @@ extension ClusterConfiguration.Log {
             (1 << 20)...(1 << 44),
             zero: "not watched",
             "Below this the node refuses guaranteed publishes and reports it, rather than filling the disk."
+        ),
+        .size(
+            "backup_hold_size",
+            \.backupHoldSize,
+            (1 << 20)...(1 << 44),
+            zero: "no log is held",
+            "Disk space per node for the log since the last backup, so that every moment in between can be restored."
+        ),
+        .duration(
+            "backup_hold_time",
+            \.backupHoldTime,
+            ClusterConfiguration.Retention.timeRange,
+            zero: "no log is held",
+            "How long after a backup the log is held for the next one."
         ),
     ]
 }

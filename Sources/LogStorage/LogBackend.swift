@@ -37,6 +37,7 @@ protocol LogBackend: AnyObject, Sendable {
     func backup(to target: String) throws(StorageError)
     var hasSealedEntries: Bool { get }
     func checkpoint(to folder: String) throws(StorageError) -> Checkpoint
+    func bytes(of group: GroupID, in entries: Range<LogIndex>) -> Int
     func retained(group: GroupID) -> (firstIndex: LogIndex, lastIndex: LogIndex, bytes: Int)
 
     func prepareInstall(

@@ -11,6 +11,19 @@ extension LogStore {
         shared.withLock { state in state.sealed.contains { state.hasUnflushed($0) } }
     }
 
+    /// The space that these entries take in segments, exact to a block.
+    package func bytes(of group: GroupID, in entries: Range<LogIndex>) -> Int {
+        let segments = shared.withLock { state in state.slots[group].map { state.groups[$0].segments } ?? [] }
+        return segments.reduce(0) { total, segment in
+            func offset(of index: LogIndex) -> Int {
+                if index > segment.end { return segment.fileBytes }
+                guard index > segment.first, !segment.isDamaged else { return 0 }
+                return segment.footer.blocks[segment.blockPosition(of: index)].offset
+            }
+            return total + offset(of: entries.upperBound) - offset(of: entries.lowerBound)
+        }
+    }
+
     /// Gives the snapshots and segments of all intact groups a second name in `folder`, which must be new. They stay
     /// there whatever the log does next. Entries that are only in write-ahead files are left out.
     ///

@@ -18,6 +18,9 @@ extension LogWriter {
         )
     }
 
+    /// See `LogStore.bytes`. Does not wait for the disk.
+    package func bytes(of group: GroupID, in entries: Range<LogIndex>) -> Int { store.bytes(of: group, in: entries) }
+
     private func finishCheckpoint(_ folder: String, _ completion: @escaping Completion<Checkpoint>) {
         request(
             { (result: Result<Checkpoint?, StorageError>) in

@@ -15,9 +15,9 @@ import Primitives
 /// | Request | Answer |
 /// |---|---|
 /// | `POST /backup/cut` | `ClusterCut`. This node asks all others for `hold`, then for `mark`, then for `release`. |
-/// | `POST /backup/open?id=` | `Checkpoint`, or 503 while it is being made: ask again |
+/// | `POST /backup/open?id=[&held]` | `Checkpoint`, or 503 while it is being made. `held`: for an increment. |
 /// | `GET /backup/read?id=&group=&incarnation=&file=&offset=` | up to 1 MiB of the file |
-/// | `POST /backup/close?id=` | nothing |
+/// | `POST /backup/close?id=[&stored=]` | nothing. `stored` names the `LogHold.Kind` of a backup that is complete. |
 final class NodeBackup: Sendable {
     private struct Held {
         var checkpoint: Result<Checkpoint, StorageError>?
@@ -59,15 +59,20 @@ final class NodeBackup: Sendable {
         guard let id = parameters["id"].flatMap({ UInt64($0) }) else { return refuse(400, "which backup? id=…") }
         switch operation {
         case "hold":
-            let holds = await onShards { $0.hold(for: id) }
-            return holds.allSatisfy { $0 } ? .success([]) : refuse(409, "another backup is making its cut")
+            let commits = await onShards { $0.hold(for: id) ? $0.commits : nil }
+            guard commits.allSatisfy({ $0 != nil }) else { return refuse(409, "another backup is making its cut") }
+            node.storage.heldLog.beginCut(behind: NodeBackup.byGroup(commits.flatMap { $0 ?? [] }))
+            return .success([])
         case "mark": return await mark(id)
         case "release":
             _ = await onShards { $0.release(for: id) }
             return .success([])
-        case "open": return open(id)
+        case "open": return open(id, withHeldLog: parameters["held"] != nil)
         case "read": return await read(id, parameters)
         case "close":
+            if let kind = parameters["stored"].flatMap(LogHold.Kind.init(rawValue:)) {
+                node.storage.heldLog.noteStored(kind)
+            }
             close(id)
             return .success([])
         default: return refuse(404, "no such path")
@@ -185,7 +190,7 @@ final class NodeBackup: Sendable {
 
     // MARK: Checkpoints
 
-    private func open(_ id: UInt64) -> Result<[UInt8], BackupRefusal> {
+    private func open(_ id: UInt64, withHeldLog: Bool) -> Result<[UInt8], BackupRefusal> {
         enum Step {
             case begin
             case wait
@@ -204,7 +209,7 @@ final class NodeBackup: Sendable {
         switch step {
         case .full: return refuse(409, "\(NodeBackup.most) backups are under way already")
         case .begin:
-            Task { await make(id) }
+            Task { await make(id, withHeldLog: withHeldLog) }
             return refuse(503, "the checkpoint is being made")
         case .wait: return refuse(503, "the checkpoint is being made")
         case .done(.success(let checkpoint)): return .success(checkpoint.encoded())
@@ -214,10 +219,13 @@ final class NodeBackup: Sendable {
         }
     }
 
-    private func make(_ id: UInt64) async {
+    private static func byGroup(_ commits: [(group: GroupID, index: LogIndex)]) -> [GroupID: LogIndex] {
+        Dictionary(commits.map { ($0.group, $0.index) }, uniquingKeysWith: max)
+    }
+
+    private func make(_ id: UInt64, withHeldLog: Bool) async {
         // What is known to be committed here is in the log already.
-        let commits = await onShards { $0.commits }.flatMap { $0 }
-        let known = Dictionary(commits.map { ($0.group, $0.index) }, uniquingKeysWith: max)
+        let known = NodeBackup.byGroup(await onShards { $0.commits }.flatMap { $0 })
         let (parent, target) = (folder, "\(folder)/\(id)")
         let made: Result<Checkpoint, StorageError> = await withCheckedContinuation { continuation in
             if mkdir(parent, 0o750) != 0, errno != EEXIST {
@@ -232,6 +240,7 @@ final class NodeBackup: Sendable {
                     guard let commit = known[group.group] else { return nil }
                     var group = group
                     group.commit = commit
+                    if !withHeldLog { node.storage.heldLog.trim(&group) }
                     return group
                 }
             )

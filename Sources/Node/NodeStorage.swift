@@ -36,6 +36,7 @@ struct NodeStorage: Sendable {
     let hasRebooted: Bool
     let directory: NodeDirectory
     let marks: NodeMarks
+    let heldLog: HeldLog
 
     /// Opens the data directory, and returns the recovered state of each replica. `onFlush` is called on the log's
     /// thread with the entries that have been moved to segments.
@@ -131,8 +132,10 @@ struct NodeStorage: Sendable {
         keyring = try store.readMeta(GossipKeyring.file)
         records = try NodeStorage.records(in: store)
         agreed = try NodeStorage.agreed(in: store)
+        let hold = HeldLog.load(from: store, setup.configuration)
         writer = LogWriter(store: store, onFlush: onFlush) { logger.endProcess("the log cannot go on: \($0)") }
         directory = NodeDirectory(record, isUndecided: isUndecided, setup.own.dataDirectory, writer, logger)
+        heldLog = HeldLog(hold, setup, writer)
         marks = NodeMarks(start, directory: path, writer, logger)
     }
 

@@ -46,6 +46,7 @@ final class ShardRuntime: @unchecked Sendable {
     let broker: Broker
     let gateway: GatewayShard
     let resp: RESPShard
+    let operatorRequests = OperatorRequests()
     private let node: NodeRuntime
     private var nextOwnership = Instant.zero
     private var control = ControlRequests()
@@ -120,6 +121,7 @@ final class ShardRuntime: @unchecked Sendable {
             if shard.index == 0 {
                 node.records.tick(now, self)
                 node.takeover.tick(now, self)
+                node.storage.heldLog.tick(now, node.disk)
             }
             gateway.namesSenders = broker.featureLevel >= 2
             gateway.describesSenders = broker.featureLevel >= 3
@@ -212,6 +214,7 @@ final class ShardRuntime: @unchecked Sendable {
                 gateway.handle(box.edge)
                 resp.handle(box.edge)
                 forwarders?.handle(box.edge)
+                operatorRequests.handle(box.edge, broker.hub)
             }
             for event in box.events { node.journal.note(event) }
             for decision in box.decisions { node.carryOut(decision, controlVersion: broker.control.version) }
@@ -260,13 +263,15 @@ final class ShardRuntime: @unchecked Sendable {
             }
         case .free(let garbage): collector.add { garbage.free() }
         case .installSnapshot(let group, let descriptor, let state, let entries):
+            node.storage.heldLog.forget(group)
             writer.installSnapshot(group: group, descriptor: descriptor, state: state, entries: entries) {
                 [self] result in
                 post(.snapshotInstalled(group, descriptor.index, (try? result.get()) != nil))
             }
         case .dropLog(let group, let below):
-            writer.dropLog(group: group, below: below) { _ in }
+            node.storage.heldLog.drop(group, below: below)
         case .discard(let group):
+            node.storage.heldLog.forget(group)
             writer.discardGroup(group: group) { [self] result in
                 switch result {
                 // Nothing of the group was ever written here.

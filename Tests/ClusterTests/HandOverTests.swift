@@ -26,6 +26,7 @@ import Testing
         "ShimListeners": ["resp.cluster_redirects"],
         "ShardForwarders": ["lifecycle.stream", "lifecycle.stream_length", "auth.webhook_secret"],
         "NodeStorage, DiskWatch": ["log.sync", "log.min_free_disk"],
+        "HeldLog": ["log.backup_hold_size", "log.backup_hold_time"],
         "ClientTokens": ["secret", "keys", "audience", "issuer", "roles"].map { "auth.token_\($0)" },
         "BackendAuthority": ["auth.connect_headers", "auth.emulated_headers"],
         "ConnectionPlaces, UserRates": [

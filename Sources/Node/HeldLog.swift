@@ -1,0 +1,87 @@
+import BackupFormat
+import ClusterConfiguration
+import EventLoops
+import Locks
+import LogStorage
+import Logging
+import Primitives
+
+/// The shell of `LogHold`: replicas drop their logs through it. Can be called from any thread.
+final class HeldLog: Sendable {
+    private static let file = "backup-hold"
+
+    /// Drops are queued under this lock, so that none can follow the replacement of its group's log.
+    private let hold: RankedLock<LogHold>
+    private let nextReview = RankedLock(.registry, Instant.zero)
+    private let budget: Int
+    /// Held log never takes the disk's free space below this.
+    private let reserve: Int
+    private let writer: LogWriter
+    private let logger: Logger
+
+    /// Without a readable file, the log is held from the next backup on.
+    static func load(from store: LogStore<PosixDisk>, _ configuration: ClusterConfiguration) -> LogHold {
+        let lifetime = configuration.log.backupHoldSize == 0 ? 0 : configuration.log.backupHoldTime.milliseconds
+        return (try? LogHold(lifetime: lifetime, decoding: store.readMeta(file) ?? [])) ?? LogHold(lifetime: lifetime)
+    }
+
+    init(_ hold: LogHold, _ setup: NodeSetup, _ writer: LogWriter) {
+        self.hold = RankedLock(.registry, hold)
+        self.writer = writer
+        budget = setup.configuration.log.backupHoldSize
+        reserve = max(2 * setup.configuration.log.minFreeDisk, 64 << 20)
+        logger = setup.logger
+    }
+
+    func drop(_ group: GroupID, below: LogIndex) {
+        hold.withLock { if let drop = $0.request(group, below: below, at: WallClock.now()) { carryOut([drop]) } }
+    }
+
+    /// Call this before the group's log is replaced or discarded.
+    func forget(_ group: GroupID) { hold.withLock { $0.forget(group) } }
+
+    func beginCut(behind commits: [GroupID: LogIndex]) {
+        hold.withLock { $0.beginCut(behind: commits, at: WallClock.now()) }
+    }
+
+    func noteStored(_ kind: LogHold.Kind) {
+        hold.withLock { hold in
+            hold.noteStored(kind)
+            writer.writeMeta(HeldLog.file, hold.encoded()) { [logger] result in
+                guard case .failure(let error) = result else { return }
+                logger.warning("the position of the last backup was not saved", metadata: ["reason": "\(error)"])
+            }
+        }
+    }
+
+    func trim(_ copy: inout Checkpoint.Group) { hold.withLock { $0.trim(&copy) } }
+
+    /// Once a second, drops what no backup needs any more, and what exceeds the budget.
+    func tick(_ now: Instant, _ disk: DiskWatch) {
+        guard nextReview.withLock({ $0 <= now }) else { return }
+        nextReview.withLock { $0 = now + .seconds(1) }
+        let free = Int(min(disk.free, 1 << 60))
+        let released = hold.withLock { hold in
+            carryOut(hold.review(at: WallClock.now()))
+            let sizes = Dictionary(
+                uniqueKeysWithValues: hold.held.map { ($0.group, writer.bytes(of: $0.group, in: $0.entries)) }
+            )
+            let space = sizes.values.reduce(free - reserve, +)
+            let drops = hold.shrink(to: max(0, min(budget, space)), sizes: sizes)
+            carryOut(drops)
+            return drops
+        }
+        guard !released.isEmpty else { return }
+        logger.warning(
+            "there is no space to hold the log for the next incremental backup, which will take these partitions whole",
+            metadata: [
+                "partitions": "\(released.map(\.group))",
+                "advice": "back up more often, raise log.backup_hold_size, or free disk space",
+            ]
+        )
+    }
+
+    private func carryOut(_ drops: [LogHold.Drop]) {
+        for drop in drops { writer.dropLog(group: drop.group, below: drop.below) { _ in } }
+    }
+}

@@ -1,0 +1,74 @@
+import BackupFormat
+import Primitives
+import Testing
+
+@Suite struct LogHoldTests {
+    private let one = GroupID(rawValue: 1)
+    private let two = GroupID(rawValue: 2)
+    private static let hour: Timestamp = 3_600_000
+
+    private func backUp(_ hold: inout LogHold, _ kind: LogHold.Kind, at index: LogIndex) {
+        hold.beginCut(behind: [one: index, two: index], at: Self.hour)
+        hold.noteStored(kind)
+    }
+
+    private func held() -> LogHold {
+        var hold = LogHold(lifetime: Self.hour)
+        backUp(&hold, .series, at: 10)
+        for group in [one, two] { #expect(hold.request(group, below: 50, at: Self.hour)?.below == 10) }
+        return hold
+    }
+
+    @Test("without a backup, nothing is held")
+    func unused() {
+        var hold = LogHold(lifetime: Self.hour)
+        #expect(hold.request(one, below: 50, at: 0)?.below == 50)
+        #expect(hold.held.isEmpty)
+    }
+
+    @Test("the log stays until the series goes on, whatever fails or is backed up in between")
+    func series() {
+        var hold = held()
+        hold.beginCut(behind: [one: 55, two: 55], at: Self.hour)
+        #expect(hold.review(at: Self.hour + 600_000).isEmpty)
+        backUp(&hold, .single, at: 60)
+        #expect(hold.review(at: Self.hour).isEmpty)
+        backUp(&hold, .series, at: 70)
+        #expect(hold.review(at: Self.hour).map(\.below) == [50, 50])
+        #expect(hold.held.isEmpty)
+    }
+
+    @Test("the hold survives a restart, and ends with its time in either direction", arguments: [0, 2 * hour])
+    func lifetime(_ now: Timestamp) throws {
+        var hold = try LogHold(lifetime: Self.hour, decoding: held().encoded())
+        #expect(hold.request(one, below: 50, at: Self.hour)?.below == 10)
+        #expect(hold.review(at: now).map(\.below) == [50])
+    }
+
+    @Test("over the budget, the largest log goes and is not held again before the next backup")
+    func budget() {
+        var hold = held()
+        #expect(hold.shrink(to: 10, sizes: [one: 3, two: 7]).isEmpty)
+        #expect(hold.shrink(to: 9, sizes: [one: 3, two: 7]).map(\.group) == [two])
+        #expect(hold.request(two, below: 60, at: Self.hour)?.below == 60)
+        #expect(hold.request(one, below: 60, at: Self.hour) == nil)
+    }
+
+    @Test("a held drop does not reach the log that has replaced its own")
+    func replaced() {
+        var hold = held()
+        hold.forget(one)
+        #expect(hold.review(at: 0).map(\.group) == [two])
+    }
+
+    @Test("a full backup leaves out what was held at its cut, but nothing that was dropped after it")
+    func trimmed() {
+        var hold = held()
+        hold.beginCut(behind: [one: 80], at: Self.hour)
+        #expect(hold.request(one, below: 90, at: Self.hour) == nil)
+        let files = [1, 31, 61].map { LogFile(kind: .segment, name: "a", bytes: 1, first: $0, last: $0 + 29) }
+        var copy = Checkpoint.Group(group: one, incarnation: 0, first: 1, last: 90, termStarts: [], files: files)
+        hold.trim(&copy)
+        #expect(copy.first == 31 && copy.files.map(\.first) == [31, 61])
+    }
+}
