@@ -22,4 +22,12 @@ package enum PolicyRefusal: Int, CaseIterable, Sendable {
     case notGranted
     /// `shared_cursor_roles` does not have the client's role.
     case sharedCursor
+    /// `limits.publishes_per_address`.
+    case addressRate
+    /// `limits.cluster_publishes_per_user`.
+    case userQuota
+    /// `cluster_connections` or `cluster_publish_rate` of the namespace.
+    case namespaceQuota
+    /// Only the nodes write to the room.
+    case reservedRoom
 }

@@ -4,7 +4,7 @@ import WebSocket
 /// Routes requests, whether they arrived on this node's port or were forwarded by another node.
 package struct AdminDispatcher: Sendable {
     private static let reads = [
-        "/metrics", "/health/live", "/health/ready", "/health/cluster", "/health/redis", "/status", "/clients",
+        "/metrics", "/health/live", "/health/ready", "/health/cluster", "/health/redis", "/status", "/clients", "/quotas",
     ]
     private static let commands = ControlCommands.all.map { "/\($0)" } + ["/drain", "/undrain", "/disconnect"]
     private static let json = "application/json"
@@ -71,6 +71,7 @@ package struct AdminDispatcher: Sendable {
                 return refusal(404, "no such path")
             }
             return outcome(await clients(request.isPost, parameters))
+        case "/quotas": return reply(200, routes.quotas(parameters["user"]).json())
         case "/metrics": return reply(200, await routes.metrics(), type: PrometheusText.contentType)
         case "/health/live": return health(await routes.live())
         case "/health/ready": return health(await routes.ready())

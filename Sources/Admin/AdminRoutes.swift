@@ -31,6 +31,8 @@ package struct AdminRoutes: Sendable {
     package var backup: (@Sendable (_ operation: String, [String: String]) async -> Result<[UInt8], BackupRefusal>)?
     /// Says how far the takeover of the rooms from Redis is, and with `begins`, finishes it. Nil in Redis mode.
     package var takeover: (@Sendable (_ begins: Bool) async -> TakeoverReport)?
+    /// Reports the use of the cluster-wide quotas, with one user or those who have the most connections.
+    package var quotas: @Sendable (_ user: String?) -> QuotaReport = { _ in QuotaReport() }
     /// Lists the cluster's clients, or disconnects some.
     package var clients: (@Sendable (_ disconnects: Bool, [String: String]) async -> CommandOutcome)?
     /// Answers `/sessions/<method>`, this node's part of a call about connections. Returns nil for a wrong one.

@@ -9,6 +9,7 @@ extension ClusterConfiguration {
         "limits.http_body", "limits.max_size", "limits.publishes_per_user", "limits.room_name_bytes",
         "limits.rooms_per_connection", "log.sync", "resp.channel_prefix", "resp.max_bulk", "resp.sentinel_master",
         "lifecycle.room", "lifecycle.stream", "auth.default_access",
+        "limits.cluster_connections_per_user", "limits.cluster_publishes_per_user",
     ]
 
     /// The same for namespaces. What else they have is agreed on.
@@ -16,6 +17,7 @@ extension ClusterConfiguration {
         "publish_rate", "publish_burst", "subscribe_roles", "publish_roles", "anonymous_subscribe", "anonymous_publish",
         "max_message_size", "presence", "join_leave", "force_push_join_leave", "presence_data", "lifecycle", "report",
         "keyed", "key_ttl", "max_keys", "client_key", "shared_cursor_roles",
+        "cluster_connections", "cluster_publish_rate",
     ]
 
     /// The values of these settings by name. They include secrets, so show nothing but digests of them.
@@ -34,8 +36,12 @@ extension ClusterConfiguration {
             let lines = namespaces.map { setting.line(SettingText.quote($0.prefix), $0) }
             values["namespace.\(setting.key)"] = lines.joined(separator: "\n")
         }
-        values["role"] = roles.flatMap { role in Role.settings.map { $0.line(role.name, role) } }
-            .joined(separator: "\n")
+        // Version 0.3.0 has one digest for these settings of roles, so newer ones must not be part of it.
+        let joint = ["name", "connections", "connections_per_user", "publishes_per_user"]
+        let groups = Dictionary(grouping: Role.settings) { joint.contains($0.key) ? "role" : "role.\($0.key)" }
+        for (name, settings) in groups {
+            values[name] = roles.flatMap { role in settings.map { $0.line(role.name, role) } }.joined(separator: "\n")
+        }
         values["webhook"] = webhooks.flatMap { webhook in
             Webhook.settings.map { $0.line(webhook.name, webhook) } + ["\(key(of: webhook) ?? [])"]
         }.joined(separator: "\n")

@@ -11,6 +11,12 @@ extension ClusterConfiguration {
         /// New WebSockets of a node, and publications of a user at a node, per second. 0: any number.
         package var upgradesPerSecond = 0
         package var publishesPerUser = 0
+        /// New WebSockets and publications of an address at a node, per second. 0: any number.
+        package var upgradesPerAddress = 0
+        package var publishesPerAddress = 0
+        /// WebSockets of a user, and publications per second, in the whole cluster. 0: any number.
+        package var clusterConnectionsPerUser = 0
+        package var clusterPublishesPerUser = 0
         /// If more than this share of them is used, new clients are redirected to nodes with room. 0 turns redirects
         /// off.
         package var redirectAbove = 0.0
@@ -100,6 +106,10 @@ extension ClusterConfiguration.Limits {
             0...1_000_000,
             "Publications of one user per second and node, from all connections together; 0: any number."
         ),
+        .integer("upgrades_per_address", \.upgradesPerAddress, 0...1_000_000, "New WebSockets of one address per second and node; 0: any number."),
+        .integer("publishes_per_address", \.publishesPerAddress, 0...1_000_000, "Publications of the WebSockets of one address per second and node; 0: any number."),
+        .integer("cluster_connections_per_user", \.clusterConnectionsPerUser, 0...1_000_000, "WebSockets of one user in the whole cluster; 0: any number."),
+        .integer("cluster_publishes_per_user", \.clusterPublishesPerUser, 0...1_000_000, "Publications of one user per second in the whole cluster; 0: any number."),
         .number(
             "redirect_above",
             \.redirectAbove,

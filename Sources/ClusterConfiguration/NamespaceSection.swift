@@ -21,6 +21,9 @@ extension ClusterConfiguration {
         package var publishRate = 0
         /// Maximum number of publications in a burst.
         package var publishBurst = 200
+        /// WebSockets in these rooms, and publications to them per second, in the whole cluster. 0 for no limit.
+        package var clusterConnections = 0
+        package var clusterPublishRate = 0
         /// Roles that may subscribe. If it is empty, `auth.default_access` decides.
         package var subscribeRoles: [String] = []
         /// Roles that may publish. If it is empty, `auth.default_access` decides.
@@ -211,6 +214,8 @@ extension ClusterConfiguration.Namespace {
             "Publications per second and connection into these rooms; more are refused. 0: unlimited."
         ),
         .integer("publish_burst", \.publishBurst, 1...1_000_000, "Publications that one connection may send at once."),
+        .integer("cluster_connections", \.clusterConnections, 0...100_000_000, "WebSockets that are in any of these rooms, in the whole cluster. 0: unlimited."),
+        .integer("cluster_publish_rate", \.clusterPublishRate, 0...1_000_000, "Publications per second to these rooms by WebSocket and HTTP, in the whole cluster. 0: unlimited."),
         .list(
             "subscribe_roles",
             \.subscribeRoles,

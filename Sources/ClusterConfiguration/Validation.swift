@@ -17,6 +17,7 @@ extension ClusterConfiguration {
         validateNamespaces(&problems)
         validateKeyCategories(&problems)
         validateRoles(&problems)
+        validateQuotas(&problems)
         validateEvents(&problems)
         validateLimits(&problems)
         validateTimers(&problems)

@@ -8,11 +8,13 @@ package struct RoleLimits: Sendable {
         /// For each user. 0: as for everybody.
         fileprivate let connectionsPerUser: Int
         fileprivate let publishesPerUser: Int
+        fileprivate let publishesPerAddress: Int
 
-        package init(connections: Int = 0, connectionsPerUser: Int = 0, publishesPerUser: Int = 0) {
+        package init(connections: Int = 0, connectionsPerUser: Int = 0, publishesPerUser: Int = 0, publishesPerAddress: Int = 0) {
             self.connections = connections
             self.connectionsPerUser = connectionsPerUser
             self.publishesPerUser = publishesPerUser
+            self.publishesPerAddress = publishesPerAddress
         }
     }
 
@@ -28,12 +30,16 @@ package struct RoleLimits: Sendable {
     }
 
     /// The largest limit of the user's roles, or that for everybody.
-    func connectionsPerUser(_ identity: Identity, else general: Int) -> Int {
+    package func connectionsPerUser(_ identity: Identity, else general: Int) -> Int {
         largest(\.connectionsPerUser, identity) ?? general
     }
 
-    func publishesPerUser(_ identity: Identity, else general: Int) -> Int {
+    package func publishesPerUser(_ identity: Identity, else general: Int) -> Int {
         largest(\.publishesPerUser, identity) ?? general
+    }
+
+    func publishesPerAddress(_ identity: Identity, else general: Int) -> Int {
+        largest(\.publishesPerAddress, identity) ?? general
     }
 
     private func largest(_ limit: KeyPath<Row, Int>, _ identity: Identity) -> Int? {

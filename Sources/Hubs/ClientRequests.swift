@@ -51,6 +51,8 @@ package enum RequestError: Error, Equatable, Sendable {
     /// The epoch or offset of an acknowledgement does not belong to the subscription.
     case badPosition
     case tooManySubscriptions
+    /// The room's namespace has as many connections as its quota allows.
+    case namespaceFull
     /// The room has `PartitionState.cursorsPerRoom` named cursors, or would be one too many itself.
     case tooManyCursors
     /// A message is larger than the room takes, or than any message can be. The limit is in bytes.

@@ -195,6 +195,8 @@ extension GatewayConfiguration {
         takesProxyHeaders = configuration.gateway.takesProxyHeaders
         quota = setup.quota
         publishQuota = setup.publishQuota
+        addressQuota = setup.addressQuota
+        clusterQuota = setup.clusterQuotas
         refusalLog = setup.refusalLog
         if limits.upgradesPerSecond > 0 {
             let rate = max(1, limits.upgradesPerSecond / shards)
@@ -245,6 +247,7 @@ extension GatewayNamespace {
                 deadLetterRoom: Array(namespace.deadLetterRoom.utf8)
             )
         }
+        isCritical = namespace.priority == .critical
         isAudited = namespace.deliveryClass == .retained
         heartbeat = Heartbeat(pingInterval: profile.pingInterval, pingTimeout: profile.pingTimeout)
     }

@@ -27,13 +27,26 @@ extension UserRates {
     }
 }
 
+extension AddressRates {
+    /// Returns nil if the configuration limits nobody.
+    convenience init?(_ configuration: ClusterConfiguration) {
+        let (upgrades, publishes) = (configuration.limits.upgradesPerAddress, configuration.limits.publishesPerAddress)
+        guard upgrades > 0 || publishes > 0 || configuration.roles.contains(where: { $0.publishesPerAddress > 0 }) else {
+            return nil
+        }
+        let proxies = configuration.gateway.trustedProxies.compactMap { IPNetwork($0) }
+        self.init(upgrades: upgrades, publishes: publishes, roles: RoleLimits(configuration), proxies: proxies)
+    }
+}
+
 extension RoleLimits {
     fileprivate init(_ configuration: ClusterConfiguration) {
         let rows = configuration.roles.map { role in
             let row = Row(
                 connections: role.connections,
                 connectionsPerUser: role.connectionsPerUser,
-                publishesPerUser: role.publishesPerUser
+                publishesPerUser: role.publishesPerUser,
+                publishesPerAddress: role.publishesPerAddress
             )
             return (role.name, row)
         }

@@ -1,5 +1,6 @@
 import Access
 import Admin
+import Broker
 import ClusterConfiguration
 import Gateway
 import Locks
@@ -33,12 +34,17 @@ struct NodeAdmin: Sendable {
 
     private static func routes(_ setup: NodeSetup, _ backplane: NodeBackplane, _ drain: NodeDrain) -> AdminRoutes {
         let (report, gossip, sessions) = (backplane.report, backplane.gossip, backplane.sessions)
+        let quotas: @Sendable () -> QuotaReport = {
+            let peers = backplane.control?.members.list.nodes.filter { $0.name != setup.own.id } ?? []
+            return setup.clusterQuotas?.report(peers: peers) ?? QuotaReport()
+        }
         var routes = AdminRoutes(
             node: setup.own.id,
             metrics: {
                 var text = PrometheusText()
                 text.write(NodeMetrics.certificates, of: setup.certificates, node: setup.own.id)
                 text.write(NodeMetrics.meshCertificates, of: setup.meshCertificates, node: setup.own.id)
+                text.write(QuotaReport.metrics, of: quotas(), node: setup.own.id)
                 text.write(NodeMetrics.roles, of: setup.quota, node: setup.own.id)
                 text.write(NodeMetrics.audit, of: [setup.audit, setup.roomAudit].compactMap { $0 }, node: setup.own.id)
                 if case let limit = setup.configuration.admin.roomMetrics, limit > 0 {
@@ -60,6 +66,11 @@ struct NodeAdmin: Sendable {
         if let control = backplane.control { routes.control = { await control.run($0, $1) } }
         if let backup = backplane.backup { routes.backup = { await backup.answer($0, $1) } }
         if let takeover = backplane.takeover { routes.takeover = { await takeover.answer(begins: $0) } }
+        routes.quotas = { user in
+            var report = quotas()
+            report.quotas += setup.clusterQuotas?.users(named: user) ?? []
+            return report
+        }
         routes.clients = { await sessions.answerOperator(disconnects: $0, $1) }
         routes.sessions = { await sessions.answerPeer($0, $1) }
         if let gossip { routes.gossipKeys = { await gossip.keys($0) } }

@@ -28,6 +28,7 @@ package enum NodeMetrics {
                 .flatMap { $0 }
             ),
             ("Clients", gateway.map(\.description) + roles.map(\.description) + rooms.map(\.description)),
+            ("Quotas", QuotaReport.metrics.map(\.description)),
             ("Rooms and partitions", partitions.map(\.description) + differences.map(\.description)),
             ("The log", log.map(\.description)),
             ("Keys", keys.map(\.description)),

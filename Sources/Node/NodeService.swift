@@ -37,6 +37,8 @@ package enum NodeService {
             meshCertificates: try MeshCertificates(configuration),
             quota: ConnectionPlaces(configuration),
             publishQuota: UserRates(configuration),
+            addressQuota: AddressRates(configuration),
+            clusterQuotas: ClusterQuotas(configuration),
             refusalLog: RefusalLog(logger),
             audit: try AuditLog(configuration.admin, node: own.id, logger),
             roomAudit: configuration.auditsRooms

@@ -24,6 +24,10 @@ struct NodeSetup: Sendable {
     let quota: ConnectionPlaces?
     /// Nil if users may publish as much as they like.
     let publishQuota: UserRates?
+    /// Nil if addresses have no rate limits.
+    let addressQuota: AddressRates?
+    /// Nil if there are no cluster-wide quotas.
+    let clusterQuotas: ClusterQuotas?
     let refusalLog: RefusalLog
     /// Nil: there is none.
     let audit: AuditLog?

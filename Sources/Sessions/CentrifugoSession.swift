@@ -368,6 +368,7 @@ final class CentrifugoSession: ClientSession {
             if let gap = success.gap { connecting.gaps.append((gap, name, success.epoch)) }
             state = .connecting(connecting)
             if connecting.rooms.allSatisfy({ $0.result != nil }) { finishConnect() }
+        case .failure(.namespaceFull): close(Disconnect(code: 3013, reason: "a namespace has too many connections"))
         case .failure:
             // If a room is missing, its messages would be lost unnoticed. So the connection fails, and the client
             // reconnects.

@@ -39,6 +39,8 @@ package final class ClientConnection: ByteStreamHandler {
     var armed = Instant.distantFuture
     /// What the client has taken of the node's quota, while it has a WebSocket.
     private var places: (address: (any ConnectionPlace)?, identity: (any ConnectionPlace)?) = (nil, nil)
+    /// The same for the cluster's quotas: by the row of a namespace, and under nil for its user and roles.
+    private var clusterPlaces: [Int32?: any ConnectionPlace] = [:]
     /// The close code for the metrics. Nil if the connection was never a WebSocket.
     private var closeCode: UInt16?
 
@@ -70,10 +72,28 @@ package final class ClientConnection: ByteStreamHandler {
 
     /// Takes a place of the user and its roles. Returns false if there is none left, and keeps the former one.
     func takePlace(of identity: Identity) -> Bool {
-        guard let quota = edge.configuration.quota else { return true }
-        guard let place = quota.place(of: identity, insteadOf: places.identity) else { return false }
+        let (quota, clusterQuota) = (edge.configuration.quota, edge.configuration.clusterQuota)
+        let place = quota?.place(of: identity, insteadOf: places.identity)
+        guard quota == nil || place != nil else { return false }
+        if let clusterQuota {
+            guard let shared = clusterQuota.place(of: identity, insteadOf: clusterPlaces[nil]) else { return false }
+            clusterPlaces[nil] = shared
+        }
         places.identity = place
         return true
+    }
+
+    /// Takes a place in a namespace, unless the connection has one. Returns false if there is none left.
+    func takePlace(inNamespace row: Int32) -> Bool {
+        guard let quota = edge.configuration.clusterQuota, clusterPlaces[row] == nil else { return true }
+        clusterPlaces[row] = quota.place(inNamespace: edge.namespaces.prefix(row))
+        return clusterPlaces[row] != nil
+    }
+
+    /// Gives the place in a namespace back, unless one of the client's remaining rooms needs it.
+    func releasePlace(inNamespace row: Int32, keeping rooms: [ClientSession.Membership]) {
+        guard clusterPlaces[row] != nil, !rooms.contains(where: { $0.namespace == row && !$0.followsRoster }) else { return }
+        clusterPlaces[row] = nil
     }
 
     // MARK: Input
@@ -164,6 +184,7 @@ package final class ClientConnection: ByteStreamHandler {
         let last = state
         state = .closing
         places = (nil, nil)
+        clusterPlaces = [:]
         if isReadingPaused {
             isReadingPaused = false
             stream.resumeReading()

@@ -7,10 +7,17 @@ import WebSocket
 
 /// Applies the namespaces' policies to the requests of all client protocols, and counts refusals.
 extension ClientEdge {
-    /// Notes who uses a room, if it is audited.
+    /// Notes who uses a room, if it is audited, and who is refused in any room.
     func audit(_ action: Action, _ room: RoomName, by identity: Identity, refusal: PolicyRefusal? = nil) {
+        if refusal != nil { configuration.denials?.note(identity, action, room, refusal: refusal) }
         guard let audit = configuration.audit, namespaces[namespaces.row(of: room)].isAudited else { return }
         audit.note(identity, action, room, refusal: refusal)
+    }
+
+    /// Counts and records a refusal for a limit. A client can cause these at will, so they stay out of the room's trail.
+    func deny(_ action: Action, _ room: RoomName, to identity: Identity, because reason: PolicyRefusal) {
+        metrics.refuse(reason)
+        configuration.denials?.note(identity, action, room, refusal: reason)
     }
 
     /// Returns why a client may not read a room (subscribe, see its history, or keep a cursor), or nil if it may.
@@ -48,38 +55,48 @@ extension ClientEdge {
             return (.permissionDenied, .forbidden)
         }
         if isOwn(room) {
+            metrics.refuse(.reservedRoom)
+            audit(.publish, room, by: identity, refusal: .reservedRoom)
             return (ClientError(code: 103, message: "permission denied: only the nodes write to this room"), .forbidden)
         }
         if isKeyed != rules.isKeyed {
             return (isKeyed ? .notKeyed : RequestError.keyed.clientError, .badRequest)
         }
         if bytes > rules.maxMessageSize {
-            metrics.refuse(.messageSize)
+            deny(.publish, room, to: identity, because: .messageSize)
             let error = ClientError(
                 code: 107,
                 message: "message too large: \(bytes) bytes, the limit of this room is \(rules.maxMessageSize)"
             )
             return (error, .contentTooLarge)
         }
-        if let error = rateRefusal(in: row, by: identity, &allowance) { return (error, .tooManyRequests) }
+        if let error = rateRefusal(in: room, namespace: row, by: identity, &allowance) { return (error, .tooManyRequests) }
         audit(.publish, room, by: identity)
         return nil
     }
 
-    /// Uses one token of the allowance and of the user's quota, or returns which of them has none.
-    func rateRefusal(in namespace: Int32, by identity: Identity, _ allowance: inout PublishAllowance) -> ClientError? {
+    /// Uses one token of each rate limit, from the narrowest to the widest, or returns which of them has none.
+    func rateRefusal(in room: RoomName, namespace: Int32, by identity: Identity, _ allowance: inout PublishAllowance) -> ClientError? {
+        func refuse(_ reason: PolicyRefusal, _ message: String) -> ClientError {
+            deny(.publish, room, to: identity, because: reason)
+            return ClientError(code: 111, message: message + "; nothing was done", isTemporary: true)
+        }
         if let rate = namespaces.rate(namespace), !allowance.take(rate, namespace: namespace, now: now) {
-            metrics.refuse(.publishRate)
-            return ClientError(
-                code: 111,
-                message: "too many publications: the rate of this room's namespace is exceeded; nothing was done",
-                isTemporary: true
-            )
+            return refuse(.publishRate, "too many publications: the rate of this room's namespace is exceeded")
         }
         if let quota = configuration.publishQuota, !identity.user.isEmpty, !quota.take(identity, at: now) {
-            metrics.refuse(.userRate)
-            let message = "too many publications of this user; nothing was done"
-            return ClientError(code: 111, message: message, isTemporary: true)
+            return refuse(.userRate, "too many publications of this user")
+        }
+        if let quota = configuration.addressQuota,
+            !quota.takePublish(of: identity, isCritical: namespaces[namespace].isCritical, at: now)
+        {
+            return refuse(.addressRate, "too many publications from this address")
+        }
+        if let quota = configuration.clusterQuota,
+            let reason = quota.publishRefusal(of: identity, inNamespace: namespaces.prefix(namespace), at: now)
+        {
+            let owner = reason == .userQuota ? "user" : "room's namespace"
+            return refuse(reason, "too many publications: the quota of this \(owner) is used up")
         }
         return nil
     }

@@ -1,3 +1,4 @@
+import Access
 import ClientProtocol
 import Primitives
 import WebSocket
@@ -13,7 +14,7 @@ package enum ClientRefusal: Int, CaseIterable, Sendable {
     case backend
     /// The node, the client's user, its role or its address has too many connections.
     case limit
-    /// It reads too slowly.
+    /// It reads too slowly, or does not answer pings.
     case slow
     /// It asks for something that is not there, or breaks a protocol.
     case request
@@ -23,7 +24,7 @@ package enum ClientRefusal: Int, CaseIterable, Sendable {
     /// Returns nil for codes that end a connection in the ordinary way.
     init?(closing code: UInt16) {
         switch code {
-        case Disconnect.slow.code: self = .slow
+        case Disconnect.slow.code, Disconnect.noPong.code: self = .slow
         case Disconnect.invalidToken.code: self = .credentials
         case Disconnect.tooManyRequests.code: self = .limit
         case Disconnect.serverError.code, CloseCode.tryAgainLater.rawValue: self = .rooms
@@ -51,5 +52,7 @@ extension ClientEdge {
     func note(_ refusal: ClientRefusal, _ reason: @autoclosure () -> String, client: @autoclosure () -> String) {
         metrics.refuse(refusal)
         configuration.refusalLog?.note(refusal, at: now) { "\(client()): \(reason())" }
+        guard refusal != .request, refusal != .rooms else { return }
+        configuration.denials?.note(refusal: "\(refusal)", "\(client()): \(reason())")
     }
 }

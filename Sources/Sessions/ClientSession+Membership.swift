@@ -81,6 +81,14 @@ extension ClientSession {
     /// The broker has refused the subscription. If it was to take the place of another, the client has left the room.
     final func failed(toJoin name: RoomName) {
         guard let row = memberships.firstIndex(where: { $0.name == name }) else { return }
-        departed(from: memberships.remove(at: row))
+        let former = memberships.remove(at: row)
+        departed(from: former)
+        connection.releasePlace(inNamespace: former.namespace, keeping: memberships)
+    }
+
+    /// Answers a subscription in place of the broker, because its namespace has no place left.
+    final func refuseForQuota(_ membership: Membership) {
+        edge.deny(.read, membership.name, to: identity, because: .namespaceQuota)
+        joined(membership.pending ?? 0, membership.name, .failure(.namespaceFull))
     }
 }

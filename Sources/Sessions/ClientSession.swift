@@ -232,7 +232,7 @@ class ClientSession {
 
     /// The same for something that only counts towards the rates.
     final func rateRefusal(in room: RoomName) -> ClientError? {
-        edge.rateRefusal(in: edge.namespaces.row(of: room), by: identity, &allowance)
+        edge.rateRefusal(in: room, namespace: edge.namespaces.row(of: room), by: identity, &allowance)
     }
 
     // MARK: Rooms
@@ -241,7 +241,9 @@ class ClientSession {
 
     /// Subscribes to a room at the broker.
     final func join(_ membership: Membership, _ options: SubscribeOptions) {
+        guard !hasEnded else { return }
         memberships.append(membership)
+        guard connection.takePlace(inNamespace: membership.namespace) else { return refuseForQuota(membership) }
         edge.audit(.read, membership.name, by: identity)
         edge.broker.subscribe(
             RequestToken(session: id, command: membership.pending ?? 0),
@@ -274,6 +276,7 @@ class ClientSession {
         departed(from: former)
         if former.room >= 0 { forget(former.room) }
         leftNamespace(former.namespace)
+        connection.releasePlace(inNamespace: former.namespace, keeping: memberships)
         _ = edge.broker.unsubscribe(id, room: name)
         edge.calledBroker()
         // The broker no longer answers the request.
@@ -301,6 +304,7 @@ class ClientSession {
         if membership.room >= 0 { forget(membership.room) }
         leftNamespace(membership.namespace)
         lost(membership)
+        connection.releasePlace(inNamespace: membership.namespace, keeping: memberships)
     }
 
     /// Removes the queued messages of a room. Returns the offset of the first one, if there was any.

@@ -67,10 +67,16 @@ package struct GatewayConfiguration: Sendable {
     package var quota: (any ConnectionQuota)?
     /// Limits the publications of each user. Nil: nothing does.
     package var publishQuota: (any PublishQuota)?
+    /// Limits the rates of each address. Nil: nothing does.
+    package var addressQuota: (any AddressQuota)?
+    /// Nil: there are no cluster-wide quotas.
+    package var clusterQuota: (any ClusterQuota)?
     /// Nil: nobody is told why clients are turned away.
     package var refusalLog: (any ClientRefusalLog)?
     /// Nil: no room is audited.
     package var audit: (any RoomAudit)?
+    /// Records what is refused, in all rooms. Nil: nothing does.
+    package var denials: (any DenialAudit)?
     /// Limits the new WebSockets of this shard, so that thousands that come back together are let in one after the
     /// other. Nil: nothing does.
     package var upgradeRate: RateLimit?

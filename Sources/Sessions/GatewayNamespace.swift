@@ -24,6 +24,8 @@ package struct GatewayNamespace: Sendable, Equatable {
     package var maxMessageSize = 0
     /// `GatewayConfiguration.audit` learns who uses the rooms.
     package var isAudited = false
+    /// The rooms have the highest priority.
+    package var isCritical = false
     /// Compress publications for connections that support it (permessage-deflate).
     package var compression = false
     /// The heartbeat of connections that subscribe to these rooms, if it is tighter than their own.

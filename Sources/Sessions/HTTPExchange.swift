@@ -122,6 +122,10 @@ final class HTTPExchange {
         self.head = head
         let isCentrifugo = head.isPath(HTTPExchange.centrifugoPath)
         let isUpgrade = isCentrifugo || head.isPath(HTTPExchange.plainPath)
+        // Comes first, so that one address cannot use up the node's rate, or keep it busy with tokens.
+        if isUpgrade, edge.configuration.addressQuota?.takeUpgrade(from: clientAddress(head), at: edge.now) == false {
+            return refuseSurplus("this address connects too often")
+        }
         // During a drain, connections that were accepted earlier may still publish.
         let isRefused = connection.admission == .refused || isUpgrade && (edge.isDraining || !edge.takeUpgrade())
         if isRefused || connection.admission == .redirected {
@@ -229,7 +233,7 @@ final class HTTPExchange {
             connection.stream.write(Array("HTTP/1.1 100 Continue\r\n\r\n".utf8))
             connection.stream.flush()
         }
-        if edge.configuration.audit != nil { sender = clientAddress(head) }
+        if edge.configuration.audit != nil || edge.configuration.denials != nil { sender = clientAddress(head) }
         phase = .body(HTTPBodyReader(head, limit: limit))
     }
 
@@ -361,12 +365,13 @@ final class HTTPExchange {
         )
     }
 
-    private func refuseSurplus(_ owner: String) {
+    private func refuseSurplus(_ reason: String, user: [UInt8] = []) {
         refuse(
             .tooManyRequests,
-            "this \(owner) has too many connections",
+            reason,
             headers: [("Retry-After", String(edge.retryAfter()))],
-            as: .limit
+            as: .limit,
+            because: user.isEmpty ? nil : "\(reason): \(String(decoding: user, as: UTF8.self))"
         )
     }
 
@@ -483,13 +488,13 @@ final class HTTPExchange {
             if error.remedy == .patience { return refuse(.serviceUnavailable, error.text, as: .credentials) }
             return refuseToken(error.text)
         }
-        if farewell == nil, configuration.quota != nil {
+        if farewell == nil, configuration.quota != nil || configuration.clusterQuota != nil {
             let forwarded = head.fields.list("x-forwarded-for").map { String(decoding: $0, as: UTF8.self) }
-            guard connection.takePlace(forwarded: forwarded) else { return refuseSurplus("address") }
+            guard connection.takePlace(forwarded: forwarded) else { return refuseSurplus("this address has too many connections") }
             let identity = claims.map(Identity.init) ?? Identity(user: user)
             // An SDK without a token may still bring one.
             let mayChange = !isPlain && claims == nil && user.isEmpty
-            guard mayChange || connection.takePlace(of: identity) else { return refuseSurplus("user or its role") }
+            guard mayChange || connection.takePlace(of: identity) else { return refuseSurplus("this user or its role has too many connections", user: identity.user) }
         }
         var out: [UInt8] = []
         Handshake.appendAccept(

@@ -13,6 +13,7 @@ struct NamespaceRules {
     var heartbeat: Heartbeat?
     var isDeflated = false
     var isAudited = false
+    var isCritical = false
     var isKeyed = false
     var reportsMembers = false
     var countsDeliveries = false
@@ -29,6 +30,7 @@ struct NamespaceRules {
         heartbeat = namespace.heartbeat
         isDeflated = namespace.compression
         isAudited = namespace.isAudited
+        isCritical = namespace.isCritical
         isKeyed = namespace.table != nil
         reportsMembers = namespace.reportsMembers
         countsDeliveries = namespace.countsDeliveries
@@ -75,6 +77,7 @@ struct NamespaceIndex {
     var deflates: Bool { rules.contains(where: \.isDeflated) }
 
     subscript(row: Int32) -> NamespaceRules { rules[Int(row)] }
+    func prefix(_ row: Int32) -> [UInt8] { prefixes[Int(row)] }
     func redelivery(_ row: Int32) -> RedeliveryRules? { redeliveries[Int(row)] }
     func table(_ row: Int32) -> TableRules? { tables[Int(row)] }
     func rate(_ row: Int32) -> RateLimit? { rules[Int(row)].rate }

@@ -16,7 +16,7 @@ struct Vencejo: AsyncParsableCommand {
             ServeCommand.self, ClusterCommand.self, PublishCommand.self, SubscribeCommand.self, HistoryCommand.self,
             StatusCommand.self, EventsCommand.self, HotCommand.self, DrainCommand.self, UndrainCommand.self,
             RebalanceCommand.self, MoveCommand.self, LeaveCommand.self, ForgetCommand.self, WeightCommand.self,
-            ClientsCommand.self, RevokeCommand.self, AuditCommand.self,
+            ClientsCommand.self, QuotasCommand.self, RevokeCommand.self, AuditCommand.self,
             KeysCommand.self, TokenCommand.self, ImportCommand.self, BackupCommand.self, RestoreCommand.self,
             RecoverCommand.self, AdoptCommand.self, TakeoverCommand.self, LogCommand.self,
             ConfigCommand.self, ExplainCommand.self,

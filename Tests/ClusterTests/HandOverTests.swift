@@ -69,6 +69,8 @@ import Testing
             meshCertificates: nil,
             quota: nil,
             publishQuota: nil,
+            addressQuota: AddressRates(configuration),
+            clusterQuotas: ClusterQuotas(configuration),
             refusalLog: RefusalLog(logger),
             audit: nil,
             roomAudit: nil,

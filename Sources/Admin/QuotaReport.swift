@@ -1,0 +1,71 @@
+import FoundationEssentials
+import PeerProtocol
+
+/// The answer to `/quotas`: how much of the cluster-wide quotas is in use, as one node sees it.
+package struct QuotaReport: Codable, Sendable {
+    package struct Row: Codable, Sendable {
+        package let kind: String
+        package let name: String
+        /// Connections, or publications in the last second.
+        package let used: Int
+        /// Nil for a user, whose limit depends on the roles in each token.
+        package let limit: Int?
+
+        package init(_ key: QuotaKey, used: Int, limit: Int?) {
+            kind = key.kind.label
+            name = String(decoding: key.name, as: UTF8.self)
+            self.used = used
+            self.limit = limit
+        }
+    }
+
+    package var quotas: [Row] = []
+    /// The members that do not report to this node, so that their clients are missing.
+    package var uncounted: [String] = []
+    /// This node's refusals since its start, by kind.
+    package var refused: [String: UInt64] = [:]
+
+    package init() {}
+
+    package init(json: [UInt8]) throws { self = try JSONDecoder().decode(QuotaReport.self, from: Data(json)) }
+
+    package func json() -> String {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        return (try? encoder.encode(self)).map { String(decoding: $0, as: UTF8.self) } ?? "{}"
+    }
+
+    package static var metrics: [Metric<QuotaReport>] {
+        [
+            Metric(
+                "quota_used",
+                .gauge,
+                "Connections, or publications in the last second, of a role or namespace in the whole cluster.",
+                by: ["kind", "name"]
+            ) { $0.quotas.map { ([$0.kind, $0.name], $0.used) } },
+            Metric("quota_limit", .gauge, "Cluster-wide quota of a role or namespace.", by: ["kind", "name"]) {
+                $0.quotas.map { ([$0.kind, $0.name], $0.limit ?? 0) }
+            },
+            Metric("quota_refused_total", .counter, "This node's refusals for cluster-wide quotas.", by: "kind") {
+                $0.refused.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+            },
+            Metric(
+                "quota_uncounted_nodes",
+                .gauge,
+                "Members whose clients this node cannot count towards cluster-wide quotas."
+            ) { $0.uncounted.count },
+        ]
+    }
+}
+
+extension QuotaKey.Kind {
+    package var label: String {
+        switch self {
+        case .userConnections: "user_connections"
+        case .roleConnections: "role_connections"
+        case .namespaceConnections: "namespace_connections"
+        case .userPublishes: "user_publishes"
+        case .namespacePublishes: "namespace_publishes"
+        }
+    }
+}

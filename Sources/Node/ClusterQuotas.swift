@@ -1,0 +1,134 @@
+import Access
+import Admin
+import Broker
+import Cluster
+import ClusterConfiguration
+import EventLoops
+import Gateway
+import Locks
+import PeerProtocol
+import Primitives
+import Sessions
+
+/// Enforces the cluster-wide quotas of the configuration. It gives a node's shards and its mesh access to one
+/// `QuotaLedger`.
+final class ClusterQuotas: ClusterQuota {
+    private final class Place: ConnectionPlace {
+        let quotas: ClusterQuotas
+        let keys: [QuotaKey]
+
+        init(_ quotas: ClusterQuotas, _ keys: [QuotaKey]) {
+            self.quotas = quotas
+            self.keys = keys
+        }
+
+        deinit { if !keys.isEmpty { quotas.ledger.withLock { $0.disconnect(keys) } } }
+    }
+
+    /// The first feature level whose programs know `QuotaUsage`.
+    private static let featureLevel: UInt16 = 4
+    private static let listedUsers = 20
+
+    private let connectionsPerUser: Int
+    private let publishesPerUser: Int
+    private let roles: RoleLimits
+    /// The quotas of roles and namespaces that have one.
+    private let limits: [QuotaKey: Int]
+    private let ledger = RankedLock(.registry, QuotaLedger())
+    private let refusals = QuotaKey.Kind.allCases.map { _ in SharedCounter() }
+
+    /// Returns nil if the configuration has no such quotas.
+    init?(_ configuration: ClusterConfiguration) {
+        guard !configuration.clusterQuotaKeys.isEmpty else { return nil }
+        connectionsPerUser = configuration.limits.clusterConnectionsPerUser
+        publishesPerUser = configuration.limits.clusterPublishesPerUser
+        var (rows, limits) = ([String: RoleLimits.Row](), [QuotaKey: Int]())
+        for role in configuration.roles {
+            limits[QuotaKey(.roleConnections, Array(role.name.utf8))] = role.clusterConnections
+            rows[role.name] = RoleLimits.Row(
+                connectionsPerUser: role.clusterConnectionsPerUser,
+                publishesPerUser: role.clusterPublishesPerUser
+            )
+        }
+        for namespace in configuration.namespaces {
+            limits[QuotaKey(.namespaceConnections, namespace.prefixBytes)] = namespace.clusterConnections
+            limits[QuotaKey(.namespacePublishes, namespace.prefixBytes)] = namespace.clusterPublishRate
+        }
+        roles = RoleLimits(rows)
+        self.limits = limits.filter { $0.value > 0 }
+    }
+
+    // MARK: Clients
+
+    func place(of identity: Identity, insteadOf former: (any ConnectionPlace)?) -> (any ConnectionPlace)? {
+        var wanted = Set(identity.limitedRoles).flatMap { quota(.roleConnections, Array($0.utf8)) }
+        let perUser = roles.connectionsPerUser(identity, else: connectionsPerUser)
+        if perUser > 0, !identity.user.isEmpty { wanted.append((QuotaKey(.userConnections, identity.user), perUser)) }
+        let held = (former as? Place)?.keys ?? []
+        if let former, Set(held) == Set(wanted.map(\.key)) { return former }
+        return place(wanted.map { ($0.key, held.contains($0.key) ? .max : $0.limit) })
+    }
+
+    func place(inNamespace prefix: [UInt8]) -> (any ConnectionPlace)? { place(quota(.namespaceConnections, prefix)) }
+
+    func publishRefusal(of identity: Identity, inNamespace prefix: [UInt8], at now: Instant) -> PolicyRefusal? {
+        var wanted = quota(.namespacePublishes, prefix)
+        let perUser = roles.publishesPerUser(identity, else: publishesPerUser)
+        if perUser > 0, !identity.user.isEmpty { wanted.append((QuotaKey(.userPublishes, identity.user), perUser)) }
+        let rates = wanted.map { (key: $0.key, rate: RateLimit(perSecond: $0.limit, burst: $0.limit)) }
+        guard !rates.isEmpty, let empty = ledger.withLock({ $0.publish(rates, at: now) }) else { return nil }
+        refusals[Int(empty.kind.rawValue)].increment()
+        return empty.kind == .userPublishes ? .userQuota : .namespaceQuota
+    }
+
+    /// Returns the quota of a role or a namespace, or nothing.
+    private func quota(_ kind: QuotaKey.Kind, _ name: [UInt8]) -> [(key: QuotaKey, limit: Int)] {
+        let key = QuotaKey(kind, name)
+        return limits[key].map { [(key, $0)] } ?? []
+    }
+
+    private func place(_ wanted: [(key: QuotaKey, limit: Int)]) -> Place? {
+        if !wanted.isEmpty, let full = ledger.withLock({ $0.connect(wanted) }) {
+            refusals[Int(full.kind.rawValue)].increment()
+            return nil
+        }
+        return Place(self, wanted.map(\.key))
+    }
+
+    // MARK: Peers
+
+    func link(to node: NodeID, isUp: Bool) { ledger.withLock { $0.link(to: node, isUp: isUp) } }
+
+    func receive(_ usage: QuotaUsage, from node: NodeID) {
+        let now = MonotonicClock.now()
+        ledger.withLock { $0.receive(usage, from: node, at: now) }
+    }
+
+    // MARK: Operators
+
+    /// - Parameter peers: the other members of the cluster.
+    func report(peers: [ClusterNode]) -> QuotaReport {
+        let now = MonotonicClock.now()
+        var report = QuotaReport()
+        for (key, limit) in limits {
+            let rate = RateLimit(perSecond: limit, burst: limit)
+            let used = ledger.withLock { key.kind.isRate ? $0.publications(of: key, rate, at: now) : $0.connections(of: key) }
+            report.quotas.append(QuotaReport.Row(key, used: used, limit: limit))
+        }
+        report.quotas.sort { ($0.kind, $0.name) < ($1.kind, $1.name) }
+        report.uncounted = peers.filter { peer in !ledger.withLock { $0.counts(peer.id) } }.map(\.name).sorted()
+        for (kind, count) in zip(QuotaKey.Kind.allCases, refusals) { report.refused[kind.label] = count.value }
+        return report
+    }
+
+    /// The connections of one user, or of those who have the most.
+    func users(named name: String?) -> [QuotaReport.Row] {
+        // A copy, so that no shard waits while the users are sorted.
+        let ledger = ledger.withLock { $0 }
+        if let name, case let key = QuotaKey(.userConnections, Array(name.utf8)) {
+            return [QuotaReport.Row(key, used: ledger.connections(of: key), limit: nil)]
+        }
+        let users = ledger.allConnections.filter { $0.key.kind == .userConnections }.sorted { $0.value > $1.value }
+        return users.prefix(ClusterQuotas.listedUsers).map { QuotaReport.Row($0.key, used: $0.value, limit: nil) }
+    }
+}

@@ -1,0 +1,67 @@
+import Primitives
+
+/// What a cluster-wide quota counts, and for whom.
+package struct QuotaKey: Hashable, Sendable {
+    package enum Kind: UInt8, CaseIterable, Sendable {
+        case userConnections, roleConnections, namespaceConnections, userPublishes, namespacePublishes
+
+        package var isRate: Bool { self == .userPublishes || self == .namespacePublishes }
+    }
+
+    static let nameLimit = 255
+
+    package let kind: Kind
+    /// A user, a role, or the prefix of a namespace.
+    package let name: [UInt8]
+
+    package init(_ kind: Kind, _ name: [UInt8]) {
+        self.kind = kind
+        self.name = name.count <= QuotaKey.nameLimit ? name : Array(name.prefix(QuotaKey.nameLimit))
+    }
+}
+
+/// How the sender's use of the cluster-wide quotas has changed. Without rows, it is a heartbeat.
+package struct QuotaUsage: Equatable, Sendable {
+    package struct Row: Equatable, Sendable {
+        package var key: QuotaKey
+        /// The sender's connections. For a rate: the nanoseconds that it takes to refill the tokens which the sender
+        /// has used since its last report.
+        package var amount: UInt64
+
+        package init(_ key: QuotaKey, amount: UInt64) {
+            self.key = key
+            self.amount = amount
+        }
+    }
+
+    /// The connections of earlier reports no longer count.
+    package var startsOver: Bool
+    package var rows: [Row]
+
+    package init(startsOver: Bool = false, rows: [Row] = []) {
+        self.startsOver = startsOver
+        self.rows = rows
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(UInt8(startsOver ? 1 : 0))
+        writer.writeVarint(UInt64(rows.count))
+        for row in rows {
+            writer.write(row.key.kind.rawValue)
+            writer.writeBytes(row.key.name)
+            writer.writeVarint(row.amount)
+        }
+    }
+}
+
+extension PeerDecoder {
+    mutating func quotaUsage() throws(DecodeError) -> QuotaUsage {
+        var usage = QuotaUsage(startsOver: try flag("starts over"))
+        for _ in 0..<(try elements(atLeast: 3, "quotas")) {
+            guard let kind = QuotaKey.Kind(rawValue: try reader.readByte()) else { throw .invalid("kind of quota") }
+            let key = QuotaKey(kind, try reader.readBytes(limit: QuotaKey.nameLimit, "name of a quota"))
+            usage.rows.append(QuotaUsage.Row(key, amount: try reader.readVarint()))
+        }
+        return usage
+    }
+}

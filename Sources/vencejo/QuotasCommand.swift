@@ -1,0 +1,43 @@
+import Admin
+import ArgumentParser
+
+/// `vencejo quotas`.
+struct QuotasCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "quotas",
+        abstract: "Show how much of the cluster-wide quotas is in use.",
+        discussion: """
+            Lists the roles and namespaces with a quota, and the users with the most connections. Exit code 1 if the \
+            clients of a node are not counted.
+            """
+    )
+
+    @Option(help: "Show this user instead of those with the most connections.")
+    var user: String?
+
+    @Flag(name: .long, help: "Print the node's answer, as JSON.")
+    var json = false
+
+    @OptionGroup var configurationOptions: ConfigurationOptions
+
+    func validate() throws { if user == "" { throw ValidationError("--user is empty") } }
+
+    func run() async throws {
+        let query = user.map { "?user=" + AnyNode.escaped($0) } ?? ""
+        let report = try QuotaReport(json: await AnyNode.send("GET", "/quotas" + query, configurationOptions))
+        for line in json ? [report.json()] : QuotasCommand.table(report) { Output.line(line) }
+        guard !report.uncounted.isEmpty else { return }
+        Output.error(
+            "vencejo: the clients of \(report.uncounted.joined(separator: ", ")) are not counted: all nodes must be "
+                + "reachable, at feature level 4, and have the quotas in their files"
+        )
+        throw ExitCode.failure
+    }
+
+    private static func table(_ report: QuotaReport) -> [String] {
+        guard !report.quotas.isEmpty else { return ["no cluster-wide quota is in use"] }
+        // Quoting shows the empty prefix, and escapes control characters in the names of users.
+        let rows = report.quotas.map { [$0.kind, $0.name.debugDescription, "\($0.used)", $0.limit?.description ?? "-"] }
+        return TextTable.format([["QUOTA", "NAME", "USED", "LIMIT"]] + rows, right: [2, 3])
+    }
+}
