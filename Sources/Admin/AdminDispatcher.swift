@@ -4,7 +4,8 @@ import WebSocket
 /// Routes requests, whether they arrived on this node's port or were forwarded by another node.
 package struct AdminDispatcher: Sendable {
     private static let reads = [
-        "/metrics", "/health/live", "/health/ready", "/health/cluster", "/health/redis", "/status", "/clients", "/quotas",
+        "/metrics", "/health/live", "/health/ready", "/health/cluster", "/health/redis", "/status", "/clients",
+        "/quotas",
     ]
     private static let commands = ControlCommands.all.map { "/\($0)" } + ["/drain", "/undrain", "/disconnect"]
     private static let json = "application/json"

@@ -19,6 +19,7 @@ struct AdminHandler: Sendable {
     /// Nil: commands are only in the node's log.
     let audit: AuditLog?
     var auditsReads = false
+    var denials: AuditLog?
     let logger: Logger
 
     /// `request` is the id of the request.
@@ -34,6 +35,12 @@ struct AdminHandler: Sendable {
         // Without the body, which may have a key.
         let target = AdminHandler.target(head)
         let isCommand = head.method == .post
+        if reply.status == 401 || reply.status == 403 {
+            let (refusal, user) = reply.status == 401 ? ("credentials", "") : ("permission", ", user \(sender.user)")
+            // Without the query, which may have a token.
+            let path = AdminDispatcher.parts(of: target).path
+            denials?.note(refusal: refusal, "\(client.address)\(user): \(path)", via: "admin")
+        }
         guard isCommand || auditsReads && AdminHandler.need(target, isPost: false) > .monitor else { return reply }
         if isCommand {
             logger.notice(

@@ -69,6 +69,7 @@ package actor AdminService {
     private let access: AdminAccess
     private let audit: AuditLog?
     private let auditsReads: Bool
+    private let denials: AuditLog?
     private let security: Security?
     private let logger: Logger
     private var running: (listener: any Channel, clients: AdminClients)?
@@ -81,6 +82,7 @@ package actor AdminService {
         access: AdminAccess = AdminAccess(),
         audit: AuditLog? = nil,
         auditsReads: Bool = false,
+        denials: AuditLog? = nil,
         security: Security? = nil,
         logger: Logger
     ) {
@@ -90,6 +92,7 @@ package actor AdminService {
         self.access = access
         self.audit = audit
         self.auditsReads = auditsReads
+        self.denials = denials
         self.security = security
         self.logger = logger
     }
@@ -102,6 +105,7 @@ package actor AdminService {
             access: access,
             audit: audit,
             auditsReads: auditsReads,
+            denials: denials,
             logger: logger
         )
         let clients = AdminClients(limit: AdminService.connectionsMax)

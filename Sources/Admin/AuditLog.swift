@@ -12,9 +12,9 @@ import SystemOpenSSL
 ///
 /// Its state is confined to its queue, except for what waits to be written.
 package final class AuditLog: @unchecked Sendable {
-    package struct Entry: Sendable {
+    package struct Entry: Hashable, Sendable {
         package enum Subject: String, Sendable {
-            /// A command to the admin port.
+            /// A command to the admin port, an administrative one of a Redis client, or a reload.
             case command
             /// A request to the admin port that only reads.
             case query
@@ -24,6 +24,10 @@ package final class AuditLog: @unchecked Sendable {
             case publish
             /// A subscription to an audited room, or a look at its history.
             case read
+            /// A command that names an audited key.
+            case key
+            /// A client that was turned away or disconnected.
+            case refusal
             /// Lines are missing, because they came faster than the disk took them.
             case overflow
         }
@@ -45,6 +49,8 @@ package final class AuditLog: @unchecked Sendable {
         package var status: UInt16 = 0
         /// Why it was refused. Empty: it was not.
         package var refusal = ""
+        /// How often it has happened.
+        fileprivate var count = 1
 
         package init(_ subject: Subject, what: String, client: String) {
             self.subject = subject
@@ -60,6 +66,7 @@ package final class AuditLog: @unchecked Sendable {
     private let sizeMax: Int
     /// The files with earlier lines, `path.1` being the newest.
     private let filesMax: Int
+    private let countsRepeats: Bool
     private let onFailure: @Sendable (String) -> Void
     private let queue = DispatchQueue(label: "audit")
     private var descriptor: Int32
@@ -70,6 +77,8 @@ package final class AuditLog: @unchecked Sendable {
 
     private struct Waiting {
         var entries: [(entry: Entry, time: Date)] = []
+        /// The rows of `entries`, if repeats are counted.
+        var rows: [Entry: Int] = [:]
         /// Entries that came while there were too many.
         var left: UInt64 = 0
         var isScheduled = false
@@ -81,17 +90,22 @@ package final class AuditLog: @unchecked Sendable {
     private static let waitingMax = 65_536
 
     /// Continues a file that exists. Throws if it cannot be written.
+    ///
+    /// - Parameter countsRepeats: gathers entries for a quarter of a second, and writes equal ones as one line. This
+    ///   bounds the syncs that a flood of requests can cause.
     package init(
         path: String,
         node: String,
         sizeMax: Int,
         filesMax: Int,
+        countsRepeats: Bool = false,
         onFailure: @escaping @Sendable (String) -> Void
     ) throws(Failure) {
         self.path = path
         self.node = node
         self.sizeMax = sizeMax
         self.filesMax = filesMax
+        self.countsRepeats = countsRepeats
         self.onFailure = onFailure
         descriptor = try AuditLog.open(path)
         let content = AuditLog.read(path) ?? []
@@ -110,26 +124,32 @@ package final class AuditLog: @unchecked Sendable {
     package func write(_ entry: Entry) {
         let time = Date()
         let mustSchedule = waiting.withLock { waiting in
+            if let row = waiting.rows[entry] {
+                waiting.entries[row].entry.count += 1
+                return false
+            }
             guard waiting.entries.count < AuditLog.waitingMax else {
                 waiting.left += 1
                 return false
             }
+            if countsRepeats { waiting.rows[entry] = waiting.entries.count }
             waiting.entries.append((entry, time))
             defer { waiting.isScheduled = true }
             return !waiting.isScheduled
         }
-        if mustSchedule { queue.async { self.writeWaiting() } }
+        guard mustSchedule else { return }
+        queue.asyncAfter(deadline: .now() + .milliseconds(countsRepeats ? 250 : 0)) { self.writeWaiting() }
     }
 
     /// Waits until everything is written.
-    package func flush() { queue.sync {} }
+    package func flush() { queue.sync { writeWaiting() } }
 
     /// The number of lines that should be in the files and are not.
     package var lost: UInt64 { waiting.withLock(\.lost) }
 
     private func writeWaiting() {
         var (entries, left) = waiting.withLock { waiting in
-            defer { (waiting.entries, waiting.left, waiting.isScheduled) = ([], 0, false) }
+            defer { waiting = Waiting(lost: waiting.lost) }
             waiting.lost += waiting.left
             return (waiting.entries, waiting.left)
         }
@@ -175,6 +195,7 @@ package final class AuditLog: @unchecked Sendable {
             ("request", entry.request), ("refused", entry.refusal),
         ]
         var text = members.filter { !$0.1.isEmpty }.map { "\"\($0.0)\":\(JSONText.quote($0.1))" }.joined(separator: ",")
+        if entry.count > 1 { text += ",\"count\":\(entry.count)" }
         if entry.status > 0 { text += ",\"status\":\(entry.status)" }
         return Array("{\(text),\"previous\":\"\(last)\"}".utf8)
     }
@@ -252,7 +273,16 @@ package final class AuditLog: @unchecked Sendable {
     }
 }
 
-extension AuditLog: RoomAudit {
+extension AuditLog: DenialAudit {
+    package func note(refusal: String, _ text: String) { note(refusal: refusal, text, via: "") }
+
+    package func note(refusal: String, _ text: String, via: String) {
+        var entry = Entry(.refusal, what: String(decoding: text.utf8.prefix(512), as: UTF8.self), client: "")
+        entry.refusal = refusal
+        entry.via = via
+        write(entry)
+    }
+
     package func note(_ identity: Identity, _ action: Action, _ room: RoomName, refusal: PolicyRefusal?) {
         var entry = Entry(action == .publish ? .publish : .read, what: room.description, client: identity.address)
         let user = String(decoding: identity.user, as: UTF8.self)

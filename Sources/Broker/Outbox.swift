@@ -164,6 +164,8 @@ package enum BrokerEvent: Sendable {
     case placementApplied(epoch: UInt64, partitions: Int)
     case snapshotInstalled(GroupID, index: LogIndex)
     case replicaFaulty(GroupID)
+    /// Reported by the owner, because the script's client may not wait for its reply.
+    case scriptFlushed(PartitionID, ScriptFlush)
     /// The node's replica differs from those of a majority, which will replace it.
     case replicaOutvoted(GroupID, NodeID)
     /// The replicas of these nodes differ, and no majority says which of them are right.

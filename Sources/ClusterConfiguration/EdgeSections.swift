@@ -44,6 +44,10 @@ extension ClusterConfiguration {
         package var auditsRooms = true
         /// The audit log also has the requests that only read.
         package var auditsReads = false
+        /// Another file, with the suffix `.denials`, has everything that is refused.
+        package var auditsDenials = true
+        /// Another file, with the suffix `.keys`, has the commands on keys with these prefixes.
+        package var auditedKeys: [String] = []
         /// So many of the largest rooms have a metric.
         package var roomMetrics = 0
         /// With this size, another file is begun. So many of the earlier ones are kept.
@@ -263,6 +267,16 @@ extension ClusterConfiguration.Admin {
             "Add who publishes to and reads rooms of the class retained to another file, whose name ends with .rooms."
         ),
         .boolean("audit_reads", \.auditsReads, "Also add requests that only read, except for health and metrics."),
+        .boolean(
+            "audit_denials",
+            \.auditsDenials,
+            "Add what is refused for lack of rights or for a limit to another file, whose name ends with .denials."
+        ),
+        .list(
+            "audit_keys",
+            \.auditedKeys,
+            "Prefixes of keys whose use is added to another file, whose name ends with .keys."
+        ),
         .size("audit_size", \.auditSize, 4096...(1 << 40), "Size at which the node begins another audit log."),
         .integer("audit_files", \.auditFiles, 1...1000, "Earlier audit logs that are kept."),
         .integer("room_metrics", \.roomMetrics, 0...1000, "The largest rooms whose clients /metrics counts by name."),

@@ -106,10 +106,30 @@ extension ClusterConfiguration.Limits {
             0...1_000_000,
             "Publications of one user per second and node, from all connections together; 0: any number."
         ),
-        .integer("upgrades_per_address", \.upgradesPerAddress, 0...1_000_000, "New WebSockets of one address per second and node; 0: any number."),
-        .integer("publishes_per_address", \.publishesPerAddress, 0...1_000_000, "Publications of the WebSockets of one address per second and node; 0: any number."),
-        .integer("cluster_connections_per_user", \.clusterConnectionsPerUser, 0...1_000_000, "WebSockets of one user in the whole cluster; 0: any number."),
-        .integer("cluster_publishes_per_user", \.clusterPublishesPerUser, 0...1_000_000, "Publications of one user per second in the whole cluster; 0: any number."),
+        .integer(
+            "upgrades_per_address",
+            \.upgradesPerAddress,
+            0...1_000_000,
+            "New WebSockets of one address per second and node; 0: any number."
+        ),
+        .integer(
+            "publishes_per_address",
+            \.publishesPerAddress,
+            0...1_000_000,
+            "Publications of the WebSockets of one address per second and node; 0: any number."
+        ),
+        .integer(
+            "cluster_connections_per_user",
+            \.clusterConnectionsPerUser,
+            0...1_000_000,
+            "WebSockets of one user in the whole cluster; 0: any number."
+        ),
+        .integer(
+            "cluster_publishes_per_user",
+            \.clusterPublishesPerUser,
+            0...1_000_000,
+            "Publications of one user per second in the whole cluster; 0: any number."
+        ),
         .number(
             "redirect_above",
             \.redirectAbove,

@@ -214,8 +214,18 @@ extension ClusterConfiguration.Namespace {
             "Publications per second and connection into these rooms; more are refused. 0: unlimited."
         ),
         .integer("publish_burst", \.publishBurst, 1...1_000_000, "Publications that one connection may send at once."),
-        .integer("cluster_connections", \.clusterConnections, 0...100_000_000, "WebSockets that are in any of these rooms, in the whole cluster. 0: unlimited."),
-        .integer("cluster_publish_rate", \.clusterPublishRate, 0...1_000_000, "Publications per second to these rooms by WebSocket and HTTP, in the whole cluster. 0: unlimited."),
+        .integer(
+            "cluster_connections",
+            \.clusterConnections,
+            0...100_000_000,
+            "WebSockets that are in any of these rooms, in the whole cluster. 0: unlimited."
+        ),
+        .integer(
+            "cluster_publish_rate",
+            \.clusterPublishRate,
+            0...1_000_000,
+            "Publications per second to these rooms by WebSocket and HTTP, in the whole cluster. 0: unlimited."
+        ),
         .list(
             "subscribe_roles",
             \.subscribeRoles,

@@ -57,9 +57,29 @@ extension ClusterConfiguration.Role {
             0...1_000_000,
             "Takes the place of limits.publishes_per_user in the same way."
         ),
-        .integer("cluster_connections", \.clusterConnections, 0...100_000_000, "WebSockets of all clients with the role in the whole cluster; 0: any number."),
-        .integer("publishes_per_address", \.publishesPerAddress, 0...1_000_000, "Overrides limits.publishes_per_address, unless it is 0."),
-        .integer("cluster_connections_per_user", \.clusterConnectionsPerUser, 0...1_000_000, "Overrides limits.cluster_connections_per_user, unless it is 0."),
-        .integer("cluster_publishes_per_user", \.clusterPublishesPerUser, 0...1_000_000, "Overrides limits.cluster_publishes_per_user, unless it is 0."),
+        .integer(
+            "cluster_connections",
+            \.clusterConnections,
+            0...100_000_000,
+            "WebSockets of all clients with the role in the whole cluster; 0: any number."
+        ),
+        .integer(
+            "publishes_per_address",
+            \.publishesPerAddress,
+            0...1_000_000,
+            "Overrides limits.publishes_per_address, unless it is 0."
+        ),
+        .integer(
+            "cluster_connections_per_user",
+            \.clusterConnectionsPerUser,
+            0...1_000_000,
+            "Overrides limits.cluster_connections_per_user, unless it is 0."
+        ),
+        .integer(
+            "cluster_publishes_per_user",
+            \.clusterPublishesPerUser,
+            0...1_000_000,
+            "Overrides limits.cluster_publishes_per_user, unless it is 0."
+        ),
     ]
 }

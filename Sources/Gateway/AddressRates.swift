@@ -39,7 +39,12 @@ package final class AddressRates: AddressQuota {
 
     package func takePublish(of identity: Identity, isCritical: Bool, at now: Instant) -> Bool {
         let limit = identity.isBackend ? 0 : roles.publishesPerAddress(identity, else: publishes)
-        return take(.publish(perSecond: limit, isCritical: isCritical), perSecond: limit, from: identity.address, at: now)
+        return take(
+            .publish(perSecond: limit, isCritical: isCritical),
+            perSecond: limit,
+            from: identity.address,
+            at: now
+        )
     }
 
     private func take(_ activity: Activity, perSecond: Int, from address: String, at now: Instant) -> Bool {

@@ -10,7 +10,12 @@ package struct RoleLimits: Sendable {
         fileprivate let publishesPerUser: Int
         fileprivate let publishesPerAddress: Int
 
-        package init(connections: Int = 0, connectionsPerUser: Int = 0, publishesPerUser: Int = 0, publishesPerAddress: Int = 0) {
+        package init(
+            connections: Int = 0,
+            connectionsPerUser: Int = 0,
+            publishesPerUser: Int = 0,
+            publishesPerAddress: Int = 0
+        ) {
             self.connections = connections
             self.connectionsPerUser = connectionsPerUser
             self.publishesPerUser = publishesPerUser

@@ -1,5 +1,12 @@
 import Primitives
 
+/// A command that removes all keys, called by a script.
+package enum ScriptFlush: UInt8, Sendable {
+    case database, all
+
+    package var command: String { self == .all ? "FLUSHALL" : "FLUSHDB" }
+}
+
 /// What a unit tells of its scripts, besides the replies. It travels behind them to the node of the client.
 package enum ScriptNote: Equatable, Sendable {
     package enum Reason: UInt8, Sendable {
@@ -11,6 +18,8 @@ package enum ScriptNote: Equatable, Sendable {
     case refusal(Reason, [UInt8])
     /// A call that a script has made. For MONITOR, if the unit asks for it (`ScriptCaller.telling`).
     case call(database: Int, [[UInt8]])
+    /// For the audit trail. The owner adds it, so it is no part of what replicas remember. Since feature level 4.
+    case flush(ScriptFlush)
 
     /// A unit tells of no more refusals, and of no more calls.
     static let refusalsMax = 16
@@ -22,6 +31,7 @@ package enum ScriptNote: Equatable, Sendable {
     private static let mark: UInt8 = 0
     /// Comes after the reasons.
     private static let callTag: UInt8 = 3
+    private static let flushTag: UInt8 = 4
 
     static func refused(_ reason: Reason, _ object: some Sequence<UInt8>) -> ScriptNote {
         .refusal(reason, Array(object.prefix(objectMax)))
@@ -37,6 +47,14 @@ package enum ScriptNote: Equatable, Sendable {
         return .call(database: call.database, shown)
     }
 
+    /// Returns the outcome of a unit with more notes.
+    package static func adding(_ notes: [ScriptNote], to outcome: KeyOutcome) -> KeyOutcome {
+        guard case .replied(var replies) = outcome else { return outcome }
+        let earlier = take(from: &replies)
+        append(earlier + notes, to: &replies)
+        return .replied(replies)
+    }
+
     static func append(_ notes: [ScriptNote], to replies: inout [UInt8]) {
         guard !notes.isEmpty else { return }
         var writer = ByteWriter()
@@ -45,6 +63,9 @@ package enum ScriptNote: Equatable, Sendable {
             case .refusal(let reason, let object):
                 writer.write(reason.rawValue)
                 writer.writeBytes(object)
+            case .flush(let flush):
+                writer.write(flushTag)
+                writer.writeBytes([flush.rawValue])
             case .call(let database, let arguments):
                 writer.write(callTag)
                 var call = ByteWriter()
@@ -74,6 +95,8 @@ package enum ScriptNote: Equatable, Sendable {
             {
                 if let reason = Reason(rawValue: tag) {
                     notes.append(.refusal(reason, object))
+                } else if tag == flushTag, let flush = object.first.flatMap(ScriptFlush.init) {
+                    notes.append(.flush(flush))
                 } else if tag == callTag, let call = call(decoding: object) {
                     notes.append(call)
                 }

@@ -1,4 +1,6 @@
+import Admin
 import Broker
+import Keys
 import Logging
 import PeerProtocol
 import Primitives
@@ -9,6 +11,7 @@ struct BrokerJournal: Sendable {
     let name: String
     let members: ClusterMembers
     let events: EventLog
+    let audit: AuditLog?
     let logger: Logger
 
     /// Called on a shard's loop.
@@ -49,6 +52,10 @@ struct BrokerJournal: Sendable {
         case .snapshotInstalled(let group, let index):
             events.append(kind: "snapshot", "\(group) was replaced by a snapshot at \(index)")
             logger.notice("snapshot installed", metadata: ["group": "\(group)", "index": "\(index)"])
+        case .scriptFlushed(let partition, let flush):
+            let text = "a script has run \(flush.command) in \(partition)"
+            logger.notice("\(text)")
+            audit?.write(AuditLog.Entry(.command, what: text, client: ""))
         case .replicaFaulty(let group):
             events.append(kind: "damage", "\(group) is damaged here and waits for repair by its leader")
             logger.error("replica damaged", metadata: ["group": "\(group)"])

@@ -112,7 +112,9 @@ final class ClusterQuotas: ClusterQuota {
         var report = QuotaReport()
         for (key, limit) in limits {
             let rate = RateLimit(perSecond: limit, burst: limit)
-            let used = ledger.withLock { key.kind.isRate ? $0.publications(of: key, rate, at: now) : $0.connections(of: key) }
+            let used = ledger.withLock {
+                key.kind.isRate ? $0.publications(of: key, rate, at: now) : $0.connections(of: key)
+            }
             report.quotas.append(QuotaReport.Row(key, used: used, limit: limit))
         }
         report.quotas.sort { ($0.kind, $0.name) < ($1.kind, $1.name) }

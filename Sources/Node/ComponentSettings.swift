@@ -185,7 +185,8 @@ extension GatewayConfiguration {
         ownRooms = Set([lifecycleRoom].compactMap { $0 } + configuration.mirrors.map { RoomName($0.room) })
         letterRooms = Set(configuration.webhooks.map { RoomForwarder.letterRoom(of: $0.name) })
         namespaces = configuration.namespaces.map { GatewayNamespace($0, of: configuration) }
-        audit = setup.roomAudit
+        audit = setup.audit.rooms
+        denials = setup.audit.denials
         allowsAnonymous = configuration.namespaces.contains { $0.anonymousSubscribe || $0.anonymousPublish }
         deniesByDefault = configuration.auth.deniesByDefault
         tokens = setup.tokens?.keys

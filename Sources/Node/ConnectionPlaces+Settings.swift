@@ -31,7 +31,8 @@ extension AddressRates {
     /// Returns nil if the configuration limits nobody.
     convenience init?(_ configuration: ClusterConfiguration) {
         let (upgrades, publishes) = (configuration.limits.upgradesPerAddress, configuration.limits.publishesPerAddress)
-        guard upgrades > 0 || publishes > 0 || configuration.roles.contains(where: { $0.publishesPerAddress > 0 }) else {
+        guard upgrades > 0 || publishes > 0 || configuration.roles.contains(where: { $0.publishesPerAddress > 0 })
+        else {
             return nil
         }
         let proxies = configuration.gateway.trustedProxies.compactMap { IPNetwork($0) }

@@ -46,7 +46,7 @@ struct NodeAdmin: Sendable {
                 text.write(NodeMetrics.meshCertificates, of: setup.meshCertificates, node: setup.own.id)
                 text.write(QuotaReport.metrics, of: quotas(), node: setup.own.id)
                 text.write(NodeMetrics.roles, of: setup.quota, node: setup.own.id)
-                text.write(NodeMetrics.audit, of: [setup.audit, setup.roomAudit].compactMap { $0 }, node: setup.own.id)
+                text.write(NodeMetrics.audit, of: setup.audit.all, node: setup.own.id)
                 if case let limit = setup.configuration.admin.roomMetrics, limit > 0 {
                     text.write(NodeMetrics.rooms, of: await sessions.largestRooms(limit), node: setup.own.id)
                 }
@@ -102,8 +102,9 @@ struct NodeAdmin: Sendable {
             port: port,
             routes: routes,
             access: access,
-            audit: setup.audit,
+            audit: setup.audit.commands,
             auditsReads: admin.auditsReads,
+            denials: setup.audit.denials,
             security: setup.certificates.map { certificates in
                 AdminService.Security(isRequired: admin.needsTLS) { certificates.tls.current }
             },
@@ -119,27 +120,4 @@ struct NodeAdmin: Sendable {
 
     /// Closes the port.
     func stop() async { await service?.stop() }
-}
-
-extension AuditLog {
-    /// Returns nil if the configuration names no file.
-    /// - Parameter suffix: of the file's name.
-    convenience init?(
-        _ admin: ClusterConfiguration.Admin,
-        suffix: String = "",
-        node: String,
-        _ logger: Logger
-    ) throws(NodeError) {
-        guard !admin.auditLog.isEmpty else { return nil }
-        do throws(Failure) {
-            try self.init(
-                path: admin.auditLog + suffix,
-                node: node,
-                sizeMax: admin.auditSize,
-                filesMax: admin.auditFiles
-            ) { logger.error("the audit log is not written: \($0)") }
-        } catch {
-            throw .audit("admin.audit_log: \(error)")
-        }
-    }
 }

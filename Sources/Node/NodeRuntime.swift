@@ -42,6 +42,7 @@ struct NodeRuntime: Sendable {
             name: setup.own.id,
             members: members,
             events: events,
+            audit: setup.audit.commands,
             logger: setup.logger
         )
         disk = DiskWatch(
@@ -58,7 +59,6 @@ struct NodeRuntime: Sendable {
             inboxes: inboxes,
             records: records,
             audit: setup.audit,
-            roomAudit: setup.roomAudit,
             logger: setup.logger
         )
         records.serve(shim.node)

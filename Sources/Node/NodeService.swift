@@ -40,12 +40,14 @@ package enum NodeService {
             addressQuota: AddressRates(configuration),
             clusterQuotas: ClusterQuotas(configuration),
             refusalLog: RefusalLog(logger),
-            audit: try AuditLog(configuration.admin, node: own.id, logger),
-            roomAudit: configuration.auditsRooms
-                ? try AuditLog(configuration.admin, suffix: ".rooms", node: own.id, logger) : nil,
+            audit: try AuditTrail(configuration, node: own.id, logger),
             logger: logger,
             showsBackup: showsBackup
         )
+        defer { for log in setup.audit.all { log.flush() } }
+        live.add([]) { [log = setup.audit.commands] _ in
+            { log?.write(AuditLog.Entry(.command, what: "reload \(configuration.path)", client: "")) }
+        }
         var parts = RunningParts()
         do {
             try await serve(setup, &parts)

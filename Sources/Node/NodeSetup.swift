@@ -29,10 +29,7 @@ struct NodeSetup: Sendable {
     /// Nil if there are no cluster-wide quotas.
     let clusterQuotas: ClusterQuotas?
     let refusalLog: RefusalLog
-    /// Nil: there is none.
-    let audit: AuditLog?
-    /// Who uses retained rooms. Nil: nobody wants to know.
-    let roomAudit: AuditLog?
+    let audit: AuditTrail
     let logger: Logger
     /// The node only shows what a backup contains, so its scheduled messages stay where they are.
     var showsBackup = false

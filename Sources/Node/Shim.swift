@@ -34,8 +34,7 @@ final class Shim: Sendable {
         me: NodeID,
         inboxes: ShardInboxes,
         records: NodeRecords,
-        audit: AuditLog?,
-        roomAudit: AuditLog?,
+        audit: AuditTrail,
         logger: Logger
     ) {
         self.configuration = configuration
@@ -53,19 +52,12 @@ final class Shim: Sendable {
             audit: { command, user, address in
                 var entry = AuditLog.Entry(.acl, what: command, client: address)
                 entry.user = user
-                audit?.write(entry)
+                audit.commands?.write(entry)
             },
-            auditChannel: Shim.channelAudit(configuration, roomAudit)
+            auditChannel: Shim.channelAudit(configuration, audit.rooms)
         )
-        let line = RankedLock(.registry, SeldomLine())
-        actions.flushed = { command, user, address in
-            guard let unwritten = line.withLock({ $0.take(at: MonotonicClock.now()) }) else { return }
-            logger.notice(
-                "\(command) removes keys",
-                metadata: ["user": "\(user)", "client": "\(address)", "unwritten": "\(unwritten)"]
-            )
-        }
-        actions.refused = Shim.refusalLog(logger)
+        actions.commandAudit = Shim.commandAudit(configuration, audit, logger)
+        actions.refused = Shim.refusalLog(logger, audit.denials)
         node = RESPNode(
             settings: Shim.settings(configuration, own: own, me),
             actions: actions,
@@ -74,10 +66,30 @@ final class Shim: Sendable {
         )
     }
 
-    /// Writes at most one line a minute for each reason, whoever tries how often.
-    private static func refusalLog(_ logger: Logger) -> @Sendable (RESPRefusal, () -> String) -> Void {
+    private static func commandAudit(_ configuration: ClusterConfiguration, _ audit: AuditTrail, _ logger: Logger)
+        -> CommandAudit
+    {
+        let prefixes = audit.keys == nil ? [] : configuration.admin.auditedKeys.map { Array($0.utf8) }
+        return CommandAudit(keyPrefixes: prefixes) { record in
+            var entry = AuditLog.Entry(record.kind == .key ? .key : .command, what: record.what, client: record.address)
+            entry.user = record.user
+            entry.via = record.isFromScript ? "script" : "redis"
+            (record.kind == .key ? audit.keys : audit.commands)?.write(entry)
+            guard record.kind == .flush else { return }
+            logger.notice(
+                "\(record.what) removes keys",
+                metadata: ["user": "\(record.user)", "client": "\(record.address)", "via": "\(entry.via)"]
+            )
+        }
+    }
+
+    /// Audits every refusal, and logs at most one line a minute for each reason, whoever tries how often.
+    private static func refusalLog(_ logger: Logger, _ denials: AuditLog?)
+        -> @Sendable (RESPRefusal, () -> String) -> Void
+    {
         let lines = RankedLock(.registry, RESPRefusal.allCases.map { _ in SeldomLine() })
         return { refusal, text in
+            if refusal != .request { denials?.note(refusal: "\(refusal)", text(), via: "redis") }
             guard let unwritten = lines.withLock({ $0[refusal.rawValue].take(at: MonotonicClock.now()) }) else {
                 return
             }

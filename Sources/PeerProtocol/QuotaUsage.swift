@@ -58,7 +58,7 @@ extension PeerDecoder {
     mutating func quotaUsage() throws(DecodeError) -> QuotaUsage {
         var usage = QuotaUsage(startsOver: try flag("starts over"))
         for _ in 0..<(try elements(atLeast: 3, "quotas")) {
-            guard let kind = QuotaKey.Kind(rawValue: try reader.readByte()) else { throw .invalid("kind of quota") }
+            guard let kind = QuotaKey.Kind(rawValue: try reader.readByte()) else { throw .malformed("kind of quota") }
             let key = QuotaKey(kind, try reader.readBytes(limit: QuotaKey.nameLimit, "name of a quota"))
             usage.rows.append(QuotaUsage.Row(key, amount: try reader.readVarint()))
         }

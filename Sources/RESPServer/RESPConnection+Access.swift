@@ -73,6 +73,15 @@ extension RESPConnection {
         }
     }
 
+    @inline(__always)
+    func isAudited(_ row: Int) -> Bool { shard.auditsKeys || table.rows[row].traits.contains(.audited) }
+
+    func audit(_ row: Int, _ arguments: [[UInt8]]) {
+        let command = table.commands[row]
+        let subcommand = command.subcommands.isEmpty || arguments.count < 2 ? nil : command.subcommand(arguments[1])
+        shard.node.actions.commandAudit?.note(subcommand ?? command, arguments, by: client)
+    }
+
     // MARK: Checks
 
     func mayCall(_ row: Int, _ arguments: [[UInt8]]) -> Bool {
@@ -133,6 +142,7 @@ extension RESPConnection {
             case .refusal(.command, let object): self.note(.command, object, in: .lua)
             case .refusal(.key, let object): self.note(.key, object, in: .lua)
             case .refusal(.channel, let object): self.note(.channel, object, in: .lua)
+            case .flush(let flush): shard.node.actions.commandAudit?.note(flush, by: client)
             case .call(let database, let arguments):
                 showMonitors("\(database) lua", arguments.map(RESPConnection.quoted))
             }

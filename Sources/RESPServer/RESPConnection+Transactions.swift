@@ -193,6 +193,7 @@ extension RESPConnection {
         var isReadOnly = true
         for queued in queue {
             if queued.isKeys {
+                if isAudited(queued.row) { audit(queued.row, queued.arguments) }
                 commands.append((current, queued.run ?? withScriptRules(queued.row, queued.arguments)))
                 let isLogged = table.rows[queued.row].traits.contains(.logged) && !face.isReadOnly
                 if isLogged || queued.run != nil { isReadOnly = false }

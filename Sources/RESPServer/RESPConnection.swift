@@ -194,10 +194,6 @@ final class RESPConnection: ByteStreamHandler {
                     + "are allowed in this context"
             )
         }
-        if traits.contains(.flush) {
-            let who = String(decoding: client.user.name, as: UTF8.self)
-            shard.node.actions.flushed?(table.commands[row].name.uppercased(), who, client.address)
-        }
         if transaction.isOpen, !traits.contains(.immediate) {
             guard settle() else { return false }
             enqueue(row, command.arguments)
@@ -277,6 +273,7 @@ final class RESPConnection: ByteStreamHandler {
     func noteTaken(_ command: ParsedCommand) {
         client.hasSent(command.row)
         count(command.row)
+        if isAudited(command.row) { audit(command.row, command.arguments) }
         if shard.isMonitored { feedMonitors(command.row, command.arguments) }
     }
 
@@ -304,6 +301,7 @@ final class RESPConnection: ByteStreamHandler {
             client.hasSent(row)
         }
         count(row)
+        if isAudited(row) { audit(row, arguments) }
         // EXEC is shown after the commands that it ran.
         if shard.isMonitored, table.commands[row].name != "exec" { feedMonitors(row, arguments) }
     }

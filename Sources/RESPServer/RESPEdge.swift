@@ -49,6 +49,8 @@ package final class RESPEdge: @unchecked Sendable {
     var monitors: [RESPConnection] = []
     /// True if any connection of the node is a monitor.
     var isMonitored = false
+    /// True if the use of some keys is audited.
+    let auditsKeys: Bool
 
     /// What clients with CLIENT TRACKING have read.
     var tracking = TrackingTable()
@@ -82,6 +84,7 @@ package final class RESPEdge: @unchecked Sendable {
         self.node = node
         self.loop = loop
         self.broker = broker
+        auditsKeys = node.actions.commandAudit?.watchesKeys ?? false
         settings = node.settings
         budget = FlightBudget(settings, shards: 1)
         users = node.users

@@ -162,8 +162,8 @@ package struct RESPActions: Sendable {
     package var changeUsers: ChangeUsers?
     /// Notes a change of users: the command without passwords, who sent it, and from where.
     package var audit: (@Sendable (_ command: String, _ user: String, _ address: String) -> Void)?
-    /// Tells the operator who removes all keys: the command, the user, and from where.
-    package var flushed: (@Sendable (_ command: String, _ user: String, _ address: String) -> Void)?
+    /// Nil: commands are not recorded.
+    package var commandAudit: CommandAudit?
     /// Tells the operator that a client is turned away. `text` says who and why.
     package var refused: (@Sendable (_ refusal: RESPRefusal, _ text: () -> String) -> Void)?
     /// Notes who publishes to a channel, or subscribes to it or to a pattern. Nil: no channel is audited.

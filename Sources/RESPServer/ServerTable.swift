@@ -43,8 +43,8 @@ final class ServerTable: Sendable {
         static let everywhere = Traits(rawValue: 1 << 12)
         /// Runs a script, whose calls are limited by the user's rules.
         static let script = Traits(rawValue: 1 << 14)
-        /// Removes all keys.
-        static let flush = Traits(rawValue: 1 << 15)
+        /// `CommandAudit` may record it, whatever its keys are.
+        static let audited = Traits(rawValue: 1 << 15)
         /// May change the replicated state, and therefore goes through the log.
         static let logged = Traits(rawValue: 1 << 13)
     }
@@ -189,7 +189,7 @@ extension ServerTable.Row {
             traits.insert(.everywhere)
         }
         if command.isLogged { traits.insert(.logged) }
-        if ["flushall", "flushdb"].contains(command.name) { traits.insert(.flush) }
+        if CommandAudit.administrative[String(command.name.prefix { $0 != "|" })] != nil { traits.insert(.audited) }
         if command.group != .sentinel { traits.insert(.offSentinel) }
         if command.isLogged || traits.contains(.publish) { traits.insert(.pausedAsWrite) }
         if command.group == .stream { traits.insert(.stream) }

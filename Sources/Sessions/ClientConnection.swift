@@ -92,7 +92,9 @@ package final class ClientConnection: ByteStreamHandler {
 
     /// Gives the place in a namespace back, unless one of the client's remaining rooms needs it.
     func releasePlace(inNamespace row: Int32, keeping rooms: [ClientSession.Membership]) {
-        guard clusterPlaces[row] != nil, !rooms.contains(where: { $0.namespace == row && !$0.followsRoster }) else { return }
+        guard clusterPlaces[row] != nil, !rooms.contains(where: { $0.namespace == row && !$0.followsRoster }) else {
+            return
+        }
         clusterPlaces[row] = nil
     }
 

@@ -14,7 +14,7 @@ extension ClientEdge {
         audit.note(identity, action, room, refusal: refusal)
     }
 
-    /// Counts and records a refusal for a limit. A client can cause these at will, so they stay out of the room's trail.
+    /// Counts and records a refusal for a limit. Clients cause these at will, so they stay out of the room's trail.
     func deny(_ action: Action, _ room: RoomName, to identity: Identity, because reason: PolicyRefusal) {
         metrics.refuse(reason)
         configuration.denials?.note(identity, action, room, refusal: reason)
@@ -70,13 +70,17 @@ extension ClientEdge {
             )
             return (error, .contentTooLarge)
         }
-        if let error = rateRefusal(in: room, namespace: row, by: identity, &allowance) { return (error, .tooManyRequests) }
+        if let error = rateRefusal(in: room, namespace: row, by: identity, &allowance) {
+            return (error, .tooManyRequests)
+        }
         audit(.publish, room, by: identity)
         return nil
     }
 
     /// Uses one token of each rate limit, from the narrowest to the widest, or returns which of them has none.
-    func rateRefusal(in room: RoomName, namespace: Int32, by identity: Identity, _ allowance: inout PublishAllowance) -> ClientError? {
+    func rateRefusal(in room: RoomName, namespace: Int32, by identity: Identity, _ allowance: inout PublishAllowance)
+        -> ClientError?
+    {
         func refuse(_ reason: PolicyRefusal, _ message: String) -> ClientError {
             deny(.publish, room, to: identity, because: reason)
             return ClientError(code: 111, message: message + "; nothing was done", isTemporary: true)

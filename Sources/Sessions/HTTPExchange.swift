@@ -490,11 +490,15 @@ final class HTTPExchange {
         }
         if farewell == nil, configuration.quota != nil || configuration.clusterQuota != nil {
             let forwarded = head.fields.list("x-forwarded-for").map { String(decoding: $0, as: UTF8.self) }
-            guard connection.takePlace(forwarded: forwarded) else { return refuseSurplus("this address has too many connections") }
+            guard connection.takePlace(forwarded: forwarded) else {
+                return refuseSurplus("this address has too many connections")
+            }
             let identity = claims.map(Identity.init) ?? Identity(user: user)
             // An SDK without a token may still bring one.
             let mayChange = !isPlain && claims == nil && user.isEmpty
-            guard mayChange || connection.takePlace(of: identity) else { return refuseSurplus("this user or its role has too many connections", user: identity.user) }
+            guard mayChange || connection.takePlace(of: identity) else {
+                return refuseSurplus("this user or its role has too many connections", user: identity.user)
+            }
         }
         var out: [UInt8] = []
         Handshake.appendAccept(

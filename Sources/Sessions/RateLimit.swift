@@ -4,7 +4,7 @@ import Primitives
 /// at which it is full again.
 package struct RateLimit: Equatable, Sendable {
     /// The nanoseconds until one token is refilled.
-    let interval: UInt64
+    package let interval: UInt64
     /// The nanoseconds until a bucket with one token is full.
     let tolerance: UInt64
 

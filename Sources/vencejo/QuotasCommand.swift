@@ -37,7 +37,9 @@ struct QuotasCommand: AsyncParsableCommand {
     private static func table(_ report: QuotaReport) -> [String] {
         guard !report.quotas.isEmpty else { return ["no cluster-wide quota is in use"] }
         // Quoting shows the empty prefix, and escapes control characters in the names of users.
-        let rows = report.quotas.map { [$0.kind, $0.name.debugDescription, "\($0.used)", $0.limit?.description ?? "-"] }
+        let rows = report.quotas.map {
+            [$0.kind, $0.name.debugDescription, "\($0.used)", $0.limit?.description ?? "-"]
+        }
         return TextTable.format([["QUOTA", "NAME", "USED", "LIMIT"]] + rows, right: [2, 3])
     }
 }

@@ -72,8 +72,7 @@ import Testing
             addressQuota: AddressRates(configuration),
             clusterQuotas: ClusterQuotas(configuration),
             refusalLog: RefusalLog(logger),
-            audit: nil,
-            roomAudit: nil,
+            audit: try AuditTrail(configuration, node: own.id, logger),
             logger: logger
         )
         let gateway = GatewayConfiguration(setup, node: id, shard: 0, shards: 1)
