@@ -45,6 +45,8 @@ extension ClusterConfiguration {
         package var channelPrefix = ""
         /// Maximum number of different patterns in PSUBSCRIBE per event loop.
         package var maxPatterns = 1000
+        /// The same for all shards together. 0: only the limit of each shard holds.
+        package var maxPatternsPerNode = 0
         /// Maximum bytes of one argument (`proto-max-bulk-len`).
         package var maxBulk = 30 << 20
         /// Maximum bytes of unprocessed input per connection (`client-query-buffer-limit`).
@@ -132,6 +134,12 @@ extension ClusterConfiguration.RESP {
             mayBeEmpty: true,
             "Redis clients know rooms as channels prefix:room, and gateway.broadcast_room as prefix. Empty: by the "
                 + "room's name."
+        ),
+        .integer(
+            "max_patterns_per_node",
+            \.maxPatternsPerNode,
+            0...1_000_000,
+            "Different patterns of PSUBSCRIBE on all shards of a node together; 0: only max_patterns holds."
         ),
         .integer(
             "max_patterns",

@@ -64,11 +64,11 @@ extension ChannelNames {
 }
 
 extension HubSettings {
-    init(_ configuration: ClusterConfiguration, shard: Int, map: PartitionMap, shards: Int) {
+    init(_ configuration: ClusterConfiguration, shard: Int, map: PartitionMap) {
         self.init(shard: shard, map: map, namespaces: NamespaceTable(configuration))
-        maxSessions = configuration.limits.maxConnections / shards + 1
+        maxSessions = configuration.limits.maxConnections + 1
         subscriptionsPerSession = configuration.limits.roomsPerConnection + 2 + TokenClaims.roomsMax
-        maxSubscriptions = max(1, configuration.limits.subscriptions / shards)
+        maxSubscriptions = configuration.limits.subscriptions
         maxPatterns = configuration.resp.maxPatterns
         channelNames = ChannelNames(configuration)
         keyedRooms = KeyedRooms(
@@ -94,8 +94,7 @@ extension BrokerSettings {
             hub: HubSettings(
                 configuration,
                 shard: shard,
-                map: PartitionMap(partitions: configuration.cluster.partitions, shards: shards),
-                shards: shards
+                map: PartitionMap(partitions: configuration.cluster.partitions, shards: shards)
             ),
             replicationFactor: configuration.replicationFactor,
             seed: try SecureRandom.number()
@@ -117,7 +116,7 @@ extension BrokerSettings {
         keepalive = configuration.liveness.keepalive
         suspectAfter = configuration.liveness.suspect
         rankDelay = configuration.liveness.rankDelay
-        // Redis clients have sessions too, and are not spread evenly over the shards.
+        // Redis clients have sessions too.
         hub.maxSessions += configuration.resp.maxClients
         pendingPublishes = max(1, configuration.limits.pendingPublishes / shards)
         replaceAfter = configuration.cluster.replaceAfter
@@ -150,7 +149,7 @@ extension BrokerSettings {
 }
 
 extension GatewayConfiguration {
-    init(_ setup: NodeSetup, node: NodeID, shard: Int, shards: Int) {
+    init(_ setup: NodeSetup, node: NodeID, shard: Int) {
         self.init()
         let configuration = setup.configuration
         let limits = configuration.limits
@@ -158,7 +157,10 @@ extension GatewayConfiguration {
         self.node = node
         self.shard = shard
         version = "vencejo \(NodeReport.version)"
-        maxConnections = max(1, limits.maxConnections / shards)
+        maxConnections = limits.maxConnections
+        nodeConnections = setup.usage.connections
+        nodeRefusedConnections = setup.usage.refusedConnections
+        nodeUpgrades = setup.usage.upgrades
         redirectAbove = Int((Double(maxConnections) * limits.redirectAbove).rounded(.up))
         maxSize = limits.maxSize
         maxQueue = limits.maxQueue
@@ -200,8 +202,7 @@ extension GatewayConfiguration {
         clusterQuota = setup.clusterQuotas
         refusalLog = setup.refusalLog
         if limits.upgradesPerSecond > 0 {
-            let rate = max(1, limits.upgradesPerSecond / shards)
-            upgradeRate = RateLimit(perSecond: rate, burst: rate)
+            upgradeRate = RateLimit(perSecond: limits.upgradesPerSecond, burst: limits.upgradesPerSecond)
         }
         needsTokenAtUpgrade = configuration.auth.stage == .upgrade
         tokenCookie = Array(configuration.auth.tokenCookie.utf8)

@@ -33,6 +33,7 @@ struct NodeSetup: Sendable {
     let logger: Logger
     /// The node only shows what a backup contains, so its scheduled messages stay where they are.
     var showsBackup = false
+    let usage = NodeUsage()
     let started = MonotonicClock.now()
     /// The maximum number of files and sockets that the process may have open.
     let descriptorLimit = DescriptorLimit.raise().soft

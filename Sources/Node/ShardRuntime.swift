@@ -82,12 +82,7 @@ final class ShardRuntime: @unchecked Sendable {
         self.broker = broker
         self.node = node
         gateway = GatewayShard(
-            configuration: GatewayConfiguration(
-                node.setup,
-                node: node.identity.node,
-                shard: shard.index,
-                shards: node.inboxes.indices.count
-            ),
+            configuration: GatewayConfiguration(node.setup, node: node.identity.node, shard: shard.index),
             loop: shard,
             broker: broker.hub
         )

@@ -57,6 +57,7 @@ final class Shim: Sendable {
             auditChannel: Shim.channelAudit(configuration, audit.rooms)
         )
         actions.commandAudit = Shim.commandAudit(configuration, audit, logger)
+        actions.trackedKeys = AtomicCount()
         actions.refused = Shim.refusalLog(logger, audit.denials)
         node = RESPNode(
             settings: Shim.settings(configuration, own: own, me),
@@ -137,6 +138,7 @@ final class Shim: Sendable {
         settings.locksDefaultUser = configuration.locksDefaultRedisUser(of: own)
         settings.restrictsDefaultUser = configuration.auth.deniesByDefault
         settings.maxClients = resp.maxClients
+        if resp.maxPatternsPerNode > 0 { settings.patternsPerNode = resp.maxPatternsPerNode }
         settings.queryBuffer = resp.queryBuffer
         settings.request.bulk = resp.maxBulk
         settings.normalOutput.hard = UInt64(resp.outputBuffer)

@@ -79,16 +79,28 @@ extension RESPConnection {
             if kind != .shard { audit(request.name, isPattern: kind == .pattern) }
             if kind != .pattern {
                 join(room(kind, request.name), request: request.number)
-            } else if !shard.broker.subscribePattern(token(request.number), pattern: Glob(request.name)) {
-                acknowledgements.answer(request.number, error: RESPConnection.tooManyPatterns)
+            } else if let error = subscribe(toPattern: request.name, request: request.number) {
+                acknowledgements.answer(request.number, error: error)
                 shard.metrics.patternsRefused &+= 1
             }
         }
         shard.calledBroker()
     }
 
-    private static let tooManyPatterns =
-        "ERR too many different patterns on this node: raise resp.max_patterns, which is 1000 by default"
+    /// Returns an error if there are too many different patterns.
+    private func subscribe(toPattern name: [UInt8], request: UInt64) -> String? {
+        guard shard.node.patterns.add(name, limit: settings.patternsPerNode) else {
+            return "ERR too many different patterns on this node: raise resp.max_patterns_per_node"
+        }
+        if shard.broker.subscribePattern(token(request), pattern: Glob(name)) { return nil }
+        shard.node.patterns.remove(name)
+        return "ERR too many different patterns on this node: raise resp.max_patterns, which is 1000 by default"
+    }
+
+    private func unsubscribe(fromPattern name: [UInt8]) {
+        shard.node.patterns.remove(name)
+        shard.broker.unsubscribePattern(Glob(name))
+    }
 
     private func room(_ kind: Subscriptions.Kind, _ name: [UInt8]) -> RoomName {
         shard.room(kind == .shard ? .shard : .channel, name)
@@ -193,7 +205,7 @@ extension RESPConnection {
         shard.node.unsubscribed(kind, name)
         if kind == .pattern {
             shard.patterns.remove(Glob(name), session.slot)
-            shard.broker.unsubscribePattern(Glob(name))
+            unsubscribe(fromPattern: name)
         } else {
             _ = shard.broker.unsubscribe(session, room: room(kind, name))
         }
@@ -215,7 +227,7 @@ extension RESPConnection {
         for name in subscriptions.names(of: .pattern) { forget(.pattern, name) }
         // The broker counts a pattern as soon as it is asked for it, even if it has not confirmed it yet.
         if case .acknowledgements(let acknowledgements) = pipeline.awaited, acknowledgements.kind == .pattern {
-            for name in acknowledgements.unconfirmed { shard.broker.unsubscribePattern(Glob(name)) }
+            for name in acknowledgements.unconfirmed { unsubscribe(fromPattern: name) }
         }
     }
 

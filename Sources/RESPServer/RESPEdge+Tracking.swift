@@ -26,7 +26,10 @@ extension RESPEdge {
     /// Drops keys that the table has no room for. Clients drop them as if they had changed.
     func trimTracking() {
         let limit = settings.trackedKeys
-        send(tracking.trim(to: limit == 0 ? 0 : max(1, limit / shardCount)))
+        // A shard may use what the others leave, and gives it back when they claim their equal shares.
+        let allowed = max(1, limit / shardCount, limit - (trackedKeys.ofNode - trackedKeys.ofShard))
+        send(tracking.trim(to: limit == 0 ? 0 : allowed))
+        trackedKeys.set(to: tracking.size)
     }
 
     func keysChanged(_ changes: KeyChanges, by token: RequestToken?) {

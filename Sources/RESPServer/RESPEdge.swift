@@ -54,6 +54,7 @@ package final class RESPEdge: @unchecked Sendable {
 
     /// What clients with CLIENT TRACKING have read.
     var tracking = TrackingTable()
+    var trackedKeys: ShardCount
     /// The number of shards of the node, which share its limits.
     private(set) var shardCount = 1
 
@@ -84,6 +85,7 @@ package final class RESPEdge: @unchecked Sendable {
         self.node = node
         self.loop = loop
         self.broker = broker
+        trackedKeys = ShardCount(partOf: node.actions.trackedKeys)
         auditsKeys = node.actions.commandAudit?.watchesKeys ?? false
         settings = node.settings
         budget = FlightBudget(settings, shards: 1)
@@ -199,7 +201,7 @@ package final class RESPEdge: @unchecked Sendable {
         for connection in waitingForReplicas { connection.checkReplicas() }
         if case .tick(let step) = awaitingTick.popFirst()?.pipeline.awaited { step() }
         if !leaving.isEmpty { letGo() }
-        if tracking.keyCount > 0 { trimTracking() }
+        if trackedKeys.ofShard > 0 { trimTracking() }
         if now >= nextSweep {
             nextSweep = now + .seconds(1)
             metrics.commandsPerSecond = metrics.commandsTotal &- commandsAtSweep

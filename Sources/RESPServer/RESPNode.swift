@@ -50,6 +50,7 @@ package final class RESPNode: Sendable {
     private let state: RankedLock<State>
     let actions: RESPActions
     let started: Instant
+    let patterns = PatternUsage()
 
     package init(settings: RESPSettings, actions: RESPActions, now: Instant, wall: Timestamp) {
         self.actions = actions

@@ -1,3 +1,4 @@
+import Hubs
 import Keys
 import Primitives
 import RESP
@@ -51,6 +52,8 @@ package struct RESPSettings: Sendable {
 
     /// Connections of the node (`maxclients`).
     package var maxClients = 10_000
+    /// The most different patterns of all shards together.
+    package var patternsPerNode = Int.max
     /// Unfinished input of a connection (`client-query-buffer-limit`).
     package var queryBuffer = 64 << 20
     package var request = RESPLimits()
@@ -164,6 +167,8 @@ package struct RESPActions: Sendable {
     package var audit: (@Sendable (_ command: String, _ user: String, _ address: String) -> Void)?
     /// Nil: commands are not recorded.
     package var commandAudit: CommandAudit?
+    /// The size of the tracking tables of all shards. Nil: each shard is on its own.
+    package var trackedKeys: (any BoundedCount)?
     /// Tells the operator that a client is turned away. `text` says who and why.
     package var refused: (@Sendable (_ refusal: RESPRefusal, _ text: () -> String) -> Void)?
     /// Notes who publishes to a channel, or subscribes to it or to a pattern. Nil: no channel is audited.

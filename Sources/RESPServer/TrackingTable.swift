@@ -47,6 +47,8 @@ struct TrackingTable {
 
     var clientCount: Int { interests.count }
     var keyCount: Int { readers.count }
+    /// What `trim` compares with its limit.
+    var size: Int { max(readers.count, keyBytes / 1024, itemCount / 64) }
     var prefixCount: Int { clientsByPrefix.count }
 
     // MARK: Clients
@@ -103,9 +105,7 @@ struct TrackingTable {
     mutating func trim(to limit: Int) -> [Notice] {
         guard limit > 0 else { return [] }
         var notices: [Notice] = []
-        while readers.count > limit || keyBytes / 1024 > limit || itemCount / 64 > limit,
-            let oldest = arrivals.popFirst()
-        {
+        while size > limit, let oldest = arrivals.popFirst() {
             guard readers[oldest.key]?.arrival == oldest.number else { continue }
             takeReaders(of: oldest.key, &notices)
         }

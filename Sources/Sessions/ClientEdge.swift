@@ -40,7 +40,7 @@ package final class ClientEdge {
     package var namesSenders = false
     /// They can also read what a publication says of its sender in the room.
     package var describesSenders = false
-    /// When the allowance for new WebSockets is full again.
+    /// When the allowance for new WebSockets is full again, if the shard is on its own.
     private var upgradesFullAt: UInt64 = 0
 
     private(set) var now: Instant
@@ -56,7 +56,9 @@ package final class ClientEdge {
     /// HTTP connections that call the server API, by the slot of their session at the broker.
     private var publishers: [UInt32: HTTPExchange] = [:]
     /// The number of connections that were only accepted to refuse their requests.
-    private var refused = 0
+    private var refused: ShardCount
+    /// The number of all other connections.
+    private var admitted: ShardCount
     /// Sessions that a drain has asked to leave, and that still wait for replies or output.
     private var leaving: [ClientSession] = []
     /// The next connection that a drain will ask to leave.
@@ -93,6 +95,8 @@ package final class ClientEdge {
         self.configuration = configuration
         self.loop = loop
         self.broker = broker
+        refused = ShardCount(partOf: configuration.nodeRefusedConnections)
+        admitted = ShardCount(partOf: configuration.nodeConnections)
         var limits = ClientProtocolLimits()
         limits.channel = configuration.roomNameBytes
         protocolLimits = limits
@@ -119,9 +123,9 @@ package final class ClientEdge {
     package func accept(_ stream: any ByteStreamOutput, isShort: Bool, isLast: Bool) -> ClientConnection? {
         readClocks()
         guard !isStopping else { return nil }
-        let admission = admission(isShort: isShort)
+        let admission = admit(isShort: isShort)
         // Refused clients get an answer with the reason, up to a limit of such connections.
-        if admission == .refused, refused >= 256 || isLast {
+        if admission == .refused, isLast || !refused.increment(upTo: 256) {
             metrics.refusedByStatus[HTTPStatus.serviceUnavailable.rawValue, default: 0] += 1
             if !isDraining { note(.limit, "the node has no room for connections", client: stream.peerAddress) }
             return nil
@@ -144,15 +148,14 @@ package final class ClientEdge {
         connections[Int(index)] = connection
         metrics.activeConnections += 1
         metrics.connectionsTotal += 1
-        if admission == .refused { refused += 1 }
         connection.start()
         return connection
     }
 
-    private func admission(isShort: Bool) -> ClientConnection.Admission {
-        let count = metrics.activeConnections - refused
-        if isDraining || isShort || count >= configuration.maxConnections { return .refused }
-        let isCrowded = configuration.redirectAbove > 0 && count >= configuration.redirectAbove
+    /// Counts a new connection as admitted, unless it is refused.
+    private func admit(isShort: Bool) -> ClientConnection.Admission {
+        guard !isDraining, !isShort, admitted.increment(upTo: configuration.maxConnections) else { return .refused }
+        let isCrowded = configuration.redirectAbove > 0 && admitted.ofNode > configuration.redirectAbove
         return isCrowded && !redirectTargets.isEmpty ? .redirected : .open
     }
 
@@ -165,7 +168,10 @@ package final class ClientEdge {
     func redirectTarget() -> RedirectTargets.Target? { redirectTargets.choose(chance.next(), chance.next()) }
 
     /// Returns false if there were too many new WebSockets in the last second.
-    func takeUpgrade() -> Bool { configuration.upgradeRate?.take(&upgradesFullAt, now: now) ?? true }
+    func takeUpgrade() -> Bool {
+        guard let rate = configuration.upgradeRate else { return true }
+        return configuration.nodeUpgrades?.take(rate, at: now) ?? rate.take(&upgradesFullAt, now: now)
+    }
 
     /// Returns the seconds after which a refused client may try again.
     func retryAfter() -> UInt64 {
@@ -211,7 +217,7 @@ package final class ClientEdge {
         connections[index] = nil
         freeIndices.append(connection.entry.index)
         metrics.activeConnections -= 1
-        if connection.admission == .refused { refused -= 1 }
+        if connection.admission == .refused { refused.decrement() } else { admitted.decrement() }
         if let code { metrics.closedByCode[code, default: 0] += 1 }
         finishInput()
     }
@@ -565,9 +571,9 @@ package final class ClientEdge {
     // MARK: Drain
 
     /// The number of connections that a drain has to wait for.
-    package var clientsLeft: Int { metrics.activeConnections - refused }
+    package var clientsLeft: Int { admitted.ofShard }
     /// The next client will be refused.
-    package var isFull: Bool { clientsLeft >= configuration.maxConnections }
+    package var isFull: Bool { admitted.ofNode >= configuration.maxConnections }
 
     /// Stops admitting clients. The present ones stay until `move` and `cut`.
     package func retire() {

@@ -1,9 +1,10 @@
 import Access
+import Hubs
 import Primitives
 import Rooms
 
 /// The settings of the client edge of one shard. `Node` fills them from `[gateway]`, `[limits]`, `[auth]` and
-/// `[heartbeat]`, and divides limits of the whole node by the number of shards.
+/// `[heartbeat]`.
 package struct GatewayConfiguration: Sendable {
     /// Shown to clients in the connect reply.
     package var nodeName = "vencejo"
@@ -13,13 +14,17 @@ package struct GatewayConfiguration: Sendable {
     package var version = "vencejo 0.1"
 
     // Admission.
-    /// The most client connections of this shard, including HTTP. Further ones get 503.
+    /// The most client connections of the node, including HTTP. Further ones get 503.
     package var maxConnections = 50_000
     /// With at least this many connections, new clients are sent to another node if one has room. 0 disables this.
     package var redirectAbove = 0
     /// The least time in seconds that a refused client is told to wait. The actual value is random, up to twice as
     /// much, so that clients do not all return at once.
     package var retryAfter = 5
+    /// What all shards use of these limits and of `upgradeRate`. Nil if the shard is on its own.
+    package var nodeConnections: (any BoundedCount)?
+    package var nodeRefusedConnections: (any BoundedCount)?
+    package var nodeUpgrades: (any NodeBucket)?
 
     // Inbound.
     /// The largest inbound message in bytes. A larger one closes the connection with 1009.
@@ -77,7 +82,7 @@ package struct GatewayConfiguration: Sendable {
     package var audit: (any RoomAudit)?
     /// Records what is refused, in all rooms. Nil: nothing does.
     package var denials: (any DenialAudit)?
-    /// Limits the new WebSockets of this shard, so that thousands that come back together are let in one after the
+    /// Limits the new WebSockets of the node, so that thousands that come back together are let in one after the
     /// other. Nil: nothing does.
     package var upgradeRate: RateLimit?
     /// The room that every client with read access to it is subscribed to. Empty if there is none.

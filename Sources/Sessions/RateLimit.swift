@@ -22,6 +22,11 @@ package struct RateLimit: Equatable, Sendable {
     }
 }
 
+/// A token bucket that all shards of a node share.
+package protocol NodeBucket: Sendable {
+    func take(_ rate: RateLimit, at now: Instant) -> Bool
+}
+
 /// The buckets of one connection: one for each rate-limited namespace to which it has published.
 struct PublishAllowance {
     private var buckets: [(namespace: Int32, fullAt: UInt64)] = []

@@ -75,7 +75,7 @@ import Testing
             audit: try AuditTrail(configuration, node: own.id, logger),
             logger: logger
         )
-        let gateway = GatewayConfiguration(setup, node: id, shard: 0, shards: 1)
+        let gateway = GatewayConfiguration(setup, node: id, shard: 0)
         return "\(broker) \(gateway) \(LogSettings(configuration)) \(Shim.settings(configuration, own: own, id))"
     }
 

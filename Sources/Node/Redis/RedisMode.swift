@@ -28,10 +28,9 @@ extension NodeService {
                 configuration,
                 shard: shard.index,
                 // All rooms are in one place: Redis.
-                map: PartitionMap(partitions: 1, shards: 1),
-                shards: loops.count
+                map: PartitionMap(partitions: 1, shards: 1)
             )
-            let gateway = GatewayConfiguration(setup, node: identity, shard: shard.index, shards: loops.count)
+            let gateway = GatewayConfiguration(setup, node: identity, shard: shard.index)
             return RedisShard(
                 shard: shard,
                 hub: Hub(settings: settings, now: MonotonicClock.now()),
