@@ -116,7 +116,7 @@ extension ClusterConfiguration.Limits {
             "publishes_per_address",
             \.publishesPerAddress,
             0...1_000_000,
-            "Publications of the WebSockets of one address per second and node; 0: any number."
+            "Publications of one address per second and node, without those with the API key; 0: any number."
         ),
         .integer(
             "cluster_connections_per_user",

@@ -21,9 +21,10 @@ package struct CommandAudit: Sendable {
 
     /// The administrative commands, with their subcommands if only some of them are.
     static let administrative: [String: Set<String>] = [
-        "flushall": [], "flushdb": [], "swapdb": [], "monitor": [], "sync": [], "psync": [], "save": [], "bgsave": [],
+        "flushall": [], "flushdb": [], "swapdb": [], "monitor": [], "sync": [], "save": [], "bgsave": [],
         "config": ["set", "resetstat"], "client": ["kill", "pause", "unpause"], "slowlog": ["reset"],
         "script": ["flush"], "function": ["load", "delete", "flush", "restore"], "sentinel": ["failover"],
+        "cluster": ["failover"],
     ]
 
     private let keyPrefixes: [[UInt8]]
@@ -37,7 +38,9 @@ package struct CommandAudit: Sendable {
     var watchesKeys: Bool { !keyPrefixes.isEmpty }
 
     func note(_ command: Command, _ arguments: [[UInt8]], by client: ClientFacts) {
-        let words = command.name.split(separator: "|").map(String.init)
+        var words = command.name.split(separator: "|").map(String.init)
+        // The table of commands does not have its subcommands.
+        if words == ["sentinel"], arguments.count > 1 { words.append(text(arguments[1]).lowercased()) }
         let name = words.joined(separator: " ").uppercased()
         if let listed = CommandAudit.administrative[words[0]], listed.isEmpty || words.contains(where: listed.contains)
         {

@@ -70,7 +70,10 @@ extension CentrifugoSession {
             }
             (key, memberships[row].stay) = (clientID, .keyed)
         case .user:
-            guard identity.isAuthenticated, !identity.user.isEmpty else { return reply(id, .permissionDenied) }
+            guard identity.isAuthenticated, !identity.user.isEmpty else {
+                edge.deny(.publish, room, to: identity, because: .anonymousPublish)
+                return reply(id, .permissionDenied)
+            }
             key = identity.user
         }
         guard !key.isEmpty else { return reply(id, ClientError(code: 107, message: "key is missing")) }

@@ -14,7 +14,7 @@ extension ClientEdge {
         audit.note(identity, action, room, refusal: refusal)
     }
 
-    /// Counts and records a refusal for a limit. Clients cause these at will, so they stay out of the room's trail.
+    /// Counts and records a refusal, without adding it to the trail of an audited room.
     func deny(_ action: Action, _ room: RoomName, to identity: Identity, because reason: PolicyRefusal) {
         metrics.refuse(reason)
         configuration.denials?.note(identity, action, room, refusal: reason)

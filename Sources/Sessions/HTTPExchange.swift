@@ -43,7 +43,7 @@ final class HTTPExchange {
     private var method: ServerMethod?
     /// The request had the API key.
     private var isTrusted = false
-    /// The address of the client whose body is being read, if it is audited.
+    /// The address of the client whose body is being read, if it is audited or has no key.
     private var sender = ""
     private var responseForm = ResponseForm()
 
@@ -233,7 +233,9 @@ final class HTTPExchange {
             connection.stream.write(Array("HTTP/1.1 100 Continue\r\n\r\n".utf8))
             connection.stream.flush()
         }
-        if edge.configuration.audit != nil || edge.configuration.denials != nil { sender = clientAddress(head) }
+        if !isTrusted || edge.configuration.audit != nil || edge.configuration.denials != nil {
+            sender = clientAddress(head)
+        }
         phase = .body(HTTPBodyReader(head, limit: limit))
     }
 

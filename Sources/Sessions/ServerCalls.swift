@@ -174,7 +174,7 @@ struct ServerCalls {
             return ask(query: PresenceQuery(RoomName(channel), page), by: identity, token)
         case .presenceStats(let channel): return ask(query: PresenceQuery(room: RoomName(channel)), by: identity, token)
         case .historyRemove(let channel):
-            guard identity.isBackend else { return Failure(ServerCalls.needsKey) }
+            guard identity.isBackend else { return refuseWithoutKey(identity) }
             edge.audit(.publish, RoomName(channel), by: identity)
             edge.broker.order(token, .clear(RoomName(channel)))
         case .scheduled(let channel, let cursor, let limit):
@@ -192,7 +192,7 @@ struct ServerCalls {
         case .sessions(let call): return ask(everyNode: call, by: identity, token)
         case .table(let call): return ask(call, by: identity, token)
         case .webhookRetry(let name):
-            guard identity.isBackend else { return Failure(ServerCalls.needsKey) }
+            guard identity.isBackend else { return refuseWithoutKey(identity) }
             let room = RoomForwarder.letterRoom(of: name)
             guard edge.configuration.letterRooms.contains(room) else {
                 return Failure(ClientError(code: 102, message: "no [[webhook]] has this name"))
@@ -204,10 +204,13 @@ struct ServerCalls {
     }
 
     /// Without a key, the API takes requests from loopback, and that includes whoever a balancer there lets through.
-    private static let needsKey = ClientError(code: 103, message: "permission denied: this method needs auth.api_key")
+    private func refuseWithoutKey(_ identity: Identity) -> Failure {
+        edge.note(.credentials, "it has called a method that needs auth.api_key", client: identity.address)
+        return Failure(ClientError(code: 103, message: "permission denied: this method needs auth.api_key"))
+    }
 
     private func ask(everyNode call: SessionCall, by identity: Identity, _ token: RequestToken) -> Failure? {
-        guard identity.isBackend else { return Failure(ServerCalls.needsKey) }
+        guard identity.isBackend else { return refuseWithoutKey(identity) }
         if case .report(let room) = call.action,
             !edge.namespaces[edge.namespaces.row(of: RoomName(room))].countsDeliveries
         {
@@ -231,8 +234,11 @@ struct ServerCalls {
         switch call.action {
         case .change(let request, let mode): return change(request, mode, by: identity, token)
         case .clear:
-            guard identity.isBackend else { return Failure(ServerCalls.needsKey) }
-            guard !edge.configuration.ownRooms.contains(room) else { return Failure(.permissionDenied) }
+            guard identity.isBackend else { return refuseWithoutKey(identity) }
+            guard !edge.configuration.ownRooms.contains(room) else {
+                edge.deny(.publish, room, to: identity, because: .reservedRoom)
+                return Failure(.permissionDenied)
+            }
             edge.audit(.publish, room, by: identity)
             edge.broker.order(token, .clearTable(room))
             return nil
@@ -256,7 +262,7 @@ struct ServerCalls {
         if let error = refusal(ofUnsupported: request.unsupported.map(\.description), room) { return Failure(error) }
         let rules = edge.namespaces.table(edge.namespaces.row(of: room)) ?? TableRules()
         // Otherwise, anybody could set the keys of others here.
-        guard identity.isBackend || rules.clientKey == .any else { return Failure(ServerCalls.needsKey) }
+        guard identity.isBackend || rules.clientKey == .any else { return refuseWithoutKey(identity) }
         let discardsLetter = identity.isBackend && request.isRemoval && edge.configuration.letterRooms.contains(room)
         if !discardsLetter,
             let refusal = edge.publishRefusal(
