@@ -1,0 +1,60 @@
+# shellcheck shell=bash
+# Functions that install Debian packages and build the project, for the scripts beside this file.
+
+is_installed() {
+    [[ $(dpkg-query -W -f '${Status}' "$1" 2>/dev/null || true) == "install ok installed" ]]
+}
+
+apt_get() {
+    local sudo=()
+    ((EUID == 0)) || sudo=(sudo)
+    "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300 "$@" </dev/null >/dev/null
+}
+
+# Installs those of the named packages that are missing.
+install_packages() {
+    local package missing=()
+    for package; do
+        is_installed "$package" || missing+=("$package")
+    done
+    ((${#missing[@]} > 0)) || return 0
+    echo "installing ${missing[*]}"
+    if [[ -z ${has_package_lists:-} ]]; then
+        apt_get update || echo "apt-get update failed; using the package lists that are here" >&2
+        has_package_lists=1
+    fi
+    apt_get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "${missing[@]}"
+}
+
+# The same, but a package that cannot be installed does not keep the others out.
+try_packages() {
+    local package
+    install_packages "$@" && return
+    for package; do
+        install_packages "$package" || echo "continuing without $package" >&2
+    done
+}
+
+prepare_build() {
+    # sudo resets PATH, so look where toolchains are usually installed.
+    local home
+    home=$(getent passwd "${SUDO_USER:-$(id -u)}" | cut -d: -f6) || true
+    command -v swift >/dev/null || PATH=$PATH:/opt/swift/usr/bin:/usr/local/swift/usr/bin:$home/.local/share/swiftly/bin
+    if ! command -v swift >/dev/null; then
+        echo "swift is not on PATH: install Swift 6.2 or newer from https://www.swift.org/install" >&2
+        exit 1
+    fi
+    if ! install_packages libssl-dev liblz4-dev zlib1g-dev; then
+        echo "cannot install libssl-dev, liblz4-dev and zlib1g-dev: run this as root, or as a user with sudo" >&2
+        exit 1
+    fi
+    try_packages libjemalloc2
+}
+
+# Debug information would take a third of the time. With jemalloc and huge pages, the compiler spends less of it on
+# allocations and page faults.
+compile() {
+    local allocator=()
+    ! is_installed libjemalloc2 || allocator=(LD_PRELOAD=libjemalloc.so.2 "MALLOC_CONF=thp:always,dirty_decay_ms:-1")
+    env "${allocator[@]}" swift build -debug-info-format none "$@"
+}
