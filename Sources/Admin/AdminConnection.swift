@@ -91,13 +91,12 @@ final class AdminConnection: ChannelDuplexHandler {
         }
         received.removeFirst(head.byteCount)
         if !head.isKeepAlive { isLast = true }
-        guard head.contentLength ?? 0 <= AdminRequest.portBodyLimit else {
-            throw .bodyTooLarge(limit: AdminRequest.portBodyLimit)
-        }
+        let limit = handler.bodyLimit(head, try? context.pipeline.syncOperations.handler(type: TLSHandler.self).peer)
+        guard head.contentLength ?? 0 <= limit else { throw .bodyTooLarge(limit: limit) }
         if head.expectsContinue {
             context.writeAndFlush(wrapOutboundOut(ByteBuffer(string: "HTTP/1.1 100 Continue\r\n\r\n")), promise: nil)
         }
-        phase = .body(head, HTTPBodyReader(head, limit: AdminRequest.portBodyLimit))
+        phase = .body(head, HTTPBodyReader(head, limit: limit))
     }
 
     private func takeBody(_ context: ChannelHandlerContext) throws(HTTPError) {

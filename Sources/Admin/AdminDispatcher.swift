@@ -10,6 +10,7 @@ package struct AdminDispatcher: Sendable {
     private static let commands = ControlCommands.all.map { "/\($0)" } + ["/drain", "/undrain", "/disconnect"]
     private static let json = "application/json"
     static let backup = "/backup/"
+    package static let rooms = backup + "rooms"
     package static let sessions = "/sessions/"
 
     private let routes: AdminRoutes
@@ -43,6 +44,9 @@ package struct AdminDispatcher: Sendable {
         }
         if path == "/gossip/keys", let keys = routes.gossipKeys {
             return request.isPost ? await change(request, keys) : keyring(await keys(.list))
+        }
+        if path == AdminDispatcher.rooms, request.isPost, let rooms = routes.rooms {
+            return binary(await rooms(request.body))
         }
         if path.hasPrefix(AdminDispatcher.backup) {
             return await backup(String(path.dropFirst(AdminDispatcher.backup.count)), parameters, request.isPost)
@@ -121,7 +125,11 @@ package struct AdminDispatcher: Sendable {
         guard let backup = routes.backup else { return refusal(409, "this node keeps no data: its backplane is Redis") }
         // Whatever changes something is a command, and is in the audit log.
         guard isPost == (operation != "read") else { return refusal(405, "use \(isPost ? "GET" : "POST")") }
-        switch await backup(operation, parameters) {
+        return binary(await backup(operation, parameters))
+    }
+
+    private func binary(_ result: Result<[UInt8], BackupRefusal>) -> AdminReply {
+        switch result {
         case .success(let bytes):
             return AdminReply(node: routes.node, status: 200, contentType: "application/octet-stream", body: bytes)
         case .failure(let error): return refusal(error.status, error.reason)

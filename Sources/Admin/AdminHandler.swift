@@ -62,6 +62,14 @@ struct AdminHandler: Sendable {
         return reply
     }
 
+    /// Only an operator who restores rooms may send a long body: it has to hold the largest entry of a log.
+    func bodyLimit(_ head: HTTPRequestHead, _ certificate: CertificateHolder?) -> Int {
+        guard AdminHandler.target(head) == AdminDispatcher.rooms,
+            access.sender(head, certificate, at: Timestamp(Date().timeIntervalSince1970 * 1000)).right == .own
+        else { return AdminRequest.portBodyLimit }
+        return 17 << 20
+    }
+
     private static func target(_ head: HTTPRequestHead) -> String {
         var target = String(decoding: head.rawPath, as: UTF8.self)
         if let query = head.rawQuery { target += "?" + String(decoding: query, as: UTF8.self) }

@@ -29,6 +29,8 @@ package struct AdminRoutes: Sendable {
     package var pass: (@Sendable (_ node: String, AdminRequest) async -> AdminReply)?
     /// Answers `/backup/<operation>`. Nil if the node keeps no data.
     package var backup: (@Sendable (_ operation: String, [String: String]) async -> Result<[UInt8], BackupRefusal>)?
+    /// Answers the calls of `vencejo restore --rooms`. Nil if the node keeps no data.
+    package var rooms: (@Sendable (_ body: [UInt8]) async -> Result<[UInt8], BackupRefusal>)?
     /// Says how far the takeover of the rooms from Redis is, and with `begins`, finishes it. Nil in Redis mode.
     package var takeover: (@Sendable (_ begins: Bool) async -> TakeoverReport)?
     /// Reports the use of the cluster-wide quotas, with one user or those who have the most connections.

@@ -57,6 +57,9 @@ extension Broker {
         for replica in context.replicas.all where replica.raft.role == .leader { replica.mark() }
     }
 
+    /// The states of this shard's partitions.
+    package var states: [SnapshotState] { context.replicas.all.compactMap(\.snapshot) }
+
     /// The last entry of each intact replica that is known to be committed.
     package var commits: [(group: GroupID, index: LogIndex)] {
         context.replicas.all.filter { !$0.isFaulty }.map { ($0.group, $0.raft.commitIndex) }

@@ -121,7 +121,7 @@ package struct ControlState: Equatable, Sendable {
 
     /// Makes this the state of a new cluster, which `node` founds alone with everything that the old one had. Without
     /// records, it has no users of Redis clients and no revoked tokens.
-    mutating func found(by node: ClusterNode, keepsRecords: Bool) {
+    mutating func found(by node: ClusterNode) {
         guard let old = placement else { return }
         giveUp(members)
         members = [node]
@@ -130,7 +130,7 @@ package struct ControlState: Equatable, Sendable {
         genesis = PlacementTable(epoch: 1, replicas: replicas)
         placement = PlacementTable(epoch: old.epoch + 1, replicas: replicas)
         plannedFor = ControlState.placementNodes(members)
-        if keepsRecords { records.skipRevisions() } else { records = ClusterRecords() }
+        records.skipRevisions()
         version += 1
     }
 

@@ -20,21 +20,19 @@ package struct RestoredCluster: Sendable {
     /// - Parameters:
     ///   - snapshot: the last snapshot of the control group, or nothing.
     ///   - entries: the entries between the snapshot and the cut.
-    ///   - keepsRecords: without the records, the cluster has no users of Redis clients and no revoked tokens.
     package init(
         _ cut: ClusterCut,
         snapshot: [UInt8],
         entries: [Entry],
         node: ClusterNode,
-        time: Timestamp,
-        keepsRecords: Bool = true
+        time: Timestamp
     ) throws(DecodeError) {
         var control = try ControlState(snapshot: snapshot)
         for entry in entries where entry.kind == .command {
             _ = control.apply(try ControlCommand(decoding: entry.data))
         }
         guard control.placement != nil else { throw .malformed("control group") }
-        control.found(by: node, keepsRecords: keepsRecords)
+        control.found(by: node)
         self.control = control
         self.node = node.id
         self.time = time

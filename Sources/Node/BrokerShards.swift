@@ -19,6 +19,7 @@ struct BrokerShards: Sendable {
                 shards: loops.count
             )
             settings.publishesByItself = !node.setup.showsBackup
+            if node.setup.showsBackup { settings.lifecycleRoom = nil }
             settings.doubt = node.storage.directory.record.doubt
             // A group that is missing in an old copy may have been there later.
             settings.hasLostRecords = node.storage.hasLostRecords || settings.doubt == .all

@@ -23,7 +23,7 @@ extension NodeService {
         let cluster = try await KnownCluster.find(setup, storage, mesh)
 
         // From here on, the node can be stopped in order.
-        let stopRequest = await StopRequest(setup.logger)
+        let stopRequest = await StopRequest(setup.logger, handlesSignals: !setup.showsBackup)
         let events = EventLog()
         if let notice = cluster.restoreNotice { events.append(kind: "recovery", notice) }
         // A node that was removed from the cluster stops.

@@ -64,7 +64,10 @@ struct NodeAdmin: Sendable {
             undrain: { await drain.cancel() }
         )
         if let control = backplane.control { routes.control = { await control.run($0, $1) } }
-        if let backup = backplane.backup { routes.backup = { await backup.answer($0, $1) } }
+        if let backup = backplane.backup {
+            routes.backup = { await backup.answer($0, $1) }
+            routes.rooms = { await backup.rooms.answer($0) }
+        }
         if let takeover = backplane.takeover { routes.takeover = { await takeover.answer(begins: $0) } }
         routes.quotas = { user in
             var report = quotas()

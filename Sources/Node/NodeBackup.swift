@@ -18,6 +18,7 @@ import Primitives
 /// | `POST /backup/open?id=[&held]` | `Checkpoint`, or 503 while it is being made. `held`: for an increment. |
 /// | `GET /backup/read?id=&group=&incarnation=&file=&offset=` | up to 1 MiB of the file |
 /// | `POST /backup/close?id=[&stored=]` | nothing. `stored` names the `LogHold.Kind` of a backup that is complete. |
+/// | `POST /backup/inventory?horizon=` | `StateInventory`, only on the node of a drill |
 final class NodeBackup: Sendable {
     private struct Held {
         var checkpoint: Result<Checkpoint, StorageError>?
@@ -38,6 +39,8 @@ final class NodeBackup: Sendable {
     private let relay: AdminRelay?
     private let held = Lock<[UInt64: Held]>([:])
 
+    var rooms: RestoreCalls { RestoreCalls(inboxes: node.inboxes) }
+
     /// In the data directory, because files can only be linked within a file system.
     private var folder: String { node.setup.own.dataDirectory + "/backup" }
 
@@ -56,6 +59,9 @@ final class NodeBackup: Sendable {
 
     func answer(_ operation: String, _ parameters: [String: String]) async -> Result<[UInt8], BackupRefusal> {
         if operation == "cut" { return await cut() }
+        if operation == "inventory", node.setup.showsBackup {
+            return .success(await inventory(horizon: parameters["horizon"].flatMap { Timestamp($0) } ?? 0).encoded())
+        }
         guard let id = parameters["id"].flatMap({ UInt64($0) }) else { return refuse(400, "which backup? id=…") }
         switch operation {
         case "hold":
@@ -81,6 +87,13 @@ final class NodeBackup: Sendable {
 
     private func refuse<T>(_ status: UInt16, _ reason: String) -> Result<T, BackupRefusal> {
         .failure(BackupRefusal(status: status, reason: reason))
+    }
+
+    private func inventory(horizon: Timestamp) async -> StateInventory {
+        var inventory = StateInventory(horizon: horizon)
+        for state in await onShards({ $0.states }).joined() { inventory.add(state) }
+        inventory.add(records: await onShards { $0.control.records }.max { $0.revision < $1.revision })
+        return inventory
     }
 
     // MARK: The cut

@@ -45,16 +45,15 @@ package final class NodeRestore {
     package struct Stock: Sendable {
         /// The retained messages of each room.
         package var rooms: [(name: RoomName, head: RoomHead)] = []
-        /// Those of the keyed rooms that were asked for.
-        package var tables: [(room: RoomName, table: KeyedTable)] = []
         package var keys = 0
         /// Those of the keys that expire.
         package var expiringKeys = 0
-        /// Users of Redis clients, and users whose tokens are revoked.
-        package var users = 0
-        package var revocations = 0
+        /// A drill may take an hour, and keys expire meanwhile.
+        package var inventory = StateInventory(horizon: WallClock.now() + 3_600_000)
+        /// Partitions whose rooms retain messages that their log does not have.
+        package var incomplete: [GroupID] = []
 
-        package var messages: UInt64 { rooms.reduce(0) { $0 + $1.head.next - $1.head.first } }
+        package func count(of kind: StateKind) -> Int { kind == .keys ? keys : Int(inventory[kind].count) }
     }
 
     private struct Part {
@@ -62,16 +61,17 @@ package final class NodeRestore {
         var content: GroupContent
     }
 
-    private static let readBytes = 4 << 20
-
     private let configuration: ClusterConfiguration
     private let own: ClusterConfiguration.Node
-    private let keepsRecords: Bool
+    private let until: Timestamp?
     private let disk = PosixDisk()
     private let target: NewDirectory
     private var headers: [BackupHeader] = []
     /// What restores each group: one part that has it whole, and those that continue it.
     private var parts: [GroupID: [Part]] = [:]
+    /// Partitions that need no later backup, and the last entry of each group once the log is made.
+    private var settled: Set<GroupID> = []
+    private var ends: [GroupID: LogIndex] = [:]
     private var group: GroupContent?
     private var file: (file: DiskFile, offset: Int)?
     private var bytes = 0
@@ -80,10 +80,8 @@ package final class NodeRestore {
 
     /// Throws if the node's data directory is not empty. It must exist.
     ///
-    /// - Parameter keepsRecords: false leaves out the users of Redis clients and revoked tokens.
-    package init(configuration: ClusterConfiguration, node name: String, keepsRecords: Bool = true)
-        throws
-    {
+    /// - Parameter until: leaves out what was written later. Nil: everything in the backups.
+    package init(configuration: ClusterConfiguration, node name: String, until: Timestamp?) throws {
         guard let own = configuration.node(id: name) else {
             throw NodeError.unknownNode(name, known: configuration.nodes.map(\.id))
         }
@@ -94,7 +92,7 @@ package final class NodeRestore {
         }
         self.configuration = configuration
         self.own = own
-        self.keepsRecords = keepsRecords
+        self.until = until
         target = try NewDirectory(own.dataDirectory)
     }
 
@@ -113,6 +111,14 @@ package final class NodeRestore {
         case .header(let header): try begin(header)
         case .group(let content):
             try endFile()
+            group = nil
+            // A later snapshot must not replace the log that has the moment.
+            if let until, content.after == nil, content.cut.group != .control,
+                headers.dropLast().last.map({ until <= $0.cut.time }) == true
+            {
+                settled.insert(content.cut.group)
+            }
+            guard !settled.contains(content.cut.group) else { return }
             if let after = content.after {
                 guard parts[content.cut.group]?.last?.content.cut == after else {
                     throw RestoreRefusal("\(content.cut.group) continues a backup that is missing")
@@ -189,22 +195,13 @@ package final class NodeRestore {
     // MARK: Making the log
 
     /// Makes the data directory, in which the node can then be started.
-    ///
-    /// - Parameters:
-    ///   - until: leaves out what was written later. Nil: everything in the backups.
-    ///   - tables: selects the keyed rooms whose tables the report gets.
-    package func finish(until: Timestamp? = nil, tables: (RoomName) -> Bool = { _ in false }) throws -> Report {
+    package func finish() throws -> Report {
         guard let last = headers.last else { throw RestoreRefusal("there is no backup") }
-        for cut in last.cut.groups where parts[cut.group]?.last?.content.cut != cut {
+        for cut in last.cut.groups where !settled.contains(cut.group) && parts[cut.group]?.last?.content.cut != cut {
             throw RestoreRefusal("the backup has no \(cut.group)")
         }
-        let (store, _) = try LogStore<PosixDisk>.open(
-            disk: disk,
-            directory: target.path,
-            settings: LogSettings(configuration),
-            seed: SecureRandom.number()
-        )
-        var ends: [GroupID: LogIndex] = [:]
+        let store = try openLog()
+        let logs = RestoredLogs(store, last.cut)
         var hasOlder = false
         for cut in last.cut.groups {
             for (place, part) in (parts[cut.group] ?? []).enumerated() {
@@ -221,8 +218,8 @@ package final class NodeRestore {
                 }
             }
             ends[cut.group] = cut.index
-            if let until, cut.group != .control {
-                let (end, isOlder) = try lastEntry(of: cut, in: store, until: until)
+            if let until, let partition = cut.group.partition, let own = parts[cut.group]?.last?.content.cut {
+                let (end, isOlder) = try logs.lastEntry(of: partition, upTo: own.index, until: until)
                 ends[cut.group] = end
                 hasOlder = hasOlder || isOlder
             }
@@ -230,8 +227,8 @@ package final class NodeRestore {
         if let until, !hasOlder {
             throw RestoreRefusal("nothing in this backup is from before \(UTCText.of(until))")
         }
-        var stock = try stock(of: store, ends, tables)
-        let identity = try begin(store, last.cut, ends, counting: &stock)
+        var stock = try stock(of: logs, in: store)
+        let identity = try begin(store, last.cut, counting: &stock)
         try store.close()
         try target.finish()
         return Report(
@@ -249,35 +246,24 @@ package final class NodeRestore {
 
     /// Adds the entries with which the new cluster begins, and the files that make the directory a node's. Returns the
     /// cluster's identity.
-    private func begin(
-        _ store: LogStore<PosixDisk>,
-        _ cut: ClusterCut,
-        _ ends: [GroupID: LogIndex],
-        counting stock: inout Stock
-    ) throws -> String {
+    private func begin(_ store: LogStore<PosixDisk>, _ cut: ClusterCut, counting stock: inout Stock) throws -> String {
         let node = try ClusterNode(own, NodeIdentity.load(from: store).node)
         let controlEnd = ends[.control] ?? 0
         let snapshot = try store.newestSnapshot(group: .control)
         var entries: [Entry] = []
-        try readEntries(of: .control, in: store, (snapshot?.descriptor.index ?? 0) + 1, controlEnd) {
+        try RestoredLogs(store, cut).readEntries(of: .control, (snapshot?.descriptor.index ?? 0) + 1, controlEnd) {
             entry in
             entries.append(entry)
             return true
         }
-        func restored(keepsRecords: Bool) throws -> RestoredCluster {
-            try RestoredCluster(
-                cut,
-                snapshot: snapshot?.state ?? [],
-                entries: entries,
-                node: node,
-                time: WallClock.now(),
-                keepsRecords: keepsRecords
-            )
-        }
-        let whole = try restored(keepsRecords: true)
-        stock.users = whole.control.records.rows(NodeRecords.users).count
-        stock.revocations = whole.control.records.rows(NodeRecords.revoked).count
-        let cluster = keepsRecords ? whole : try restored(keepsRecords: false)
+        let cluster = try RestoredCluster(
+            cut,
+            snapshot: snapshot?.state ?? [],
+            entries: entries,
+            node: node,
+            time: WallClock.now()
+        )
+        stock.inventory.add(records: cluster.control.records)
         var random = Xoshiro256(seed: try SecureRandom.number())
         var items: [LogItem] = []
         for (group, end) in ends.sorted(by: { $0.key < $1.key }) {
@@ -289,70 +275,25 @@ package final class NodeRestore {
         return try cluster.begin(in: store, after: controlEnd)
     }
 
-    /// Calls `body` for the entries `first...last` until it returns false.
-    private func readEntries(
-        of group: GroupID,
-        in store: LogStore<PosixDisk>,
-        _ first: LogIndex,
-        _ last: LogIndex,
-        _ body: (Entry) throws -> Bool
-    ) throws {
-        var next = first
-        while next <= last {
-            let entries = try store.read(
-                group: group,
-                from: next,
-                upTo: last,
-                maxBytes: NodeRestore.readBytes
-            )
-            guard !entries.isEmpty else { throw NodeError.shortLog(group: group, entry: next) }
-            for entry in entries { guard try body(entry) else { return } }
-            next += LogIndex(entries.count)
-        }
+    private func openLog() throws -> LogStore<PosixDisk> {
+        let settings = LogSettings(configuration)
+        return try LogStore.open(disk: disk, directory: target.path, settings: settings, seed: SecureRandom.number()).0
     }
 
     // MARK: What there is
 
     /// Applies all logs, to see what is in them. The node will do so again when it starts.
-    private func stock(of store: LogStore<PosixDisk>, _ ends: [GroupID: LogIndex], _ tables: (RoomName) -> Bool) throws
-        -> Stock
-    {
+    private func stock(of logs: RestoredLogs, in store: LogStore<PosixDisk>) throws -> Stock {
         var stock = Stock()
         for (group, end) in ends.sorted(by: { $0.key < $1.key }) {
             guard let partition = group.partition else { continue }
-            let snapshot = try store.newestSnapshot(group: group)
-            let first = (snapshot?.descriptor.index ?? 0) + 1
-            if Int(partition.rawValue) < configuration.cluster.partitions {
-                var rooms =
-                    try snapshot.map {
-                        try PartitionState(partition: partition, snapshot: $0.state, tailBytesMax: 0)
-                    }
-                    ?? PartitionState(partition: partition, tailBytesMax: 0)
-                var effects: [PartitionState.Effect] = []
-                try readEntries(of: group, in: store, first, end) { entry in
-                    if entry.kind == .command {
-                        try rooms.apply(index: entry.index, data: entry.data, into: &effects)
-                        effects.removeAll(keepingCapacity: true)
-                    }
-                    return true
-                }
+            let state = try logs.state(of: partition, upTo: end)
+            stock.inventory.add(state)
+            switch state {
+            case .rooms(let rooms):
                 stock.rooms += rooms.roomNames.map { ($0, rooms.head(of: $0)) }
-                stock.tables += rooms.roomNames.filter(tables).map { ($0, rooms.table(of: $0)) }
-            } else {
-                let share = share(of: partition)
-                var keys =
-                    try snapshot.map {
-                        try KeyPartition(partition: partition, snapshot: $0.state, share: share)
-                    }
-                    ?? KeyPartition(partition: partition, share: share)
-                var effects: [KeyPartition.Effect] = []
-                try readEntries(of: group, in: store, first, end) { entry in
-                    if entry.kind == .command {
-                        try keys.apply(index: entry.index, data: entry.data, into: &effects)
-                        effects.removeAll(keepingCapacity: true)
-                    }
-                    return true
-                }
+                if rooms.logFloor < store.retained(group: group).firstIndex { stock.incomplete.append(group) }
+            case .keys(let keys):
                 for database in 0..<Keyspace.databaseCount {
                     stock.keys += keys.keyspace.keyCount(database)
                     stock.expiringKeys += keys.keyspace.expiringCount(database)
@@ -363,49 +304,18 @@ package final class NodeRestore {
         return stock
     }
 
-    private func share(of partition: PartitionID) -> KeyShare {
-        KeyShare(
-            partition: Int(partition.rawValue) - configuration.cluster.partitions,
-            of: configuration.keys.partitions
-        )
-    }
-
-    // MARK: A moment in the past
-
-    /// Returns the last entry of a partition that was written until then, and whether there is any.
-    private func lastEntry(
-        of cut: GroupCut,
-        in store: LogStore<PosixDisk>,
-        until: Timestamp
-    ) throws -> (index: LogIndex, isOlder: Bool) {
-        let snapshot = try store.newestSnapshot(group: cut.group)
-        let base = snapshot?.descriptor.index ?? 0
-        if let snapshot, let time = try time(of: cut.group, snapshot.state), time > until {
-            throw RestoreRefusal(
-                "\(cut.group) can only be restored from \(UTCText.of(time)) on: take an older backup, and those that "
-                    + "continue it"
-            )
+    /// Shows the rooms as they were at the restored moment. Call this after `finish`, and before a node is started.
+    package func forEachPartitionOfRooms(_ body: (PartitionState, RestoredLogs) async throws -> Void) async throws {
+        guard let cut = headers.last?.cut else { return }
+        let store = try openLog()
+        let logs = RestoredLogs(store, cut)
+        for (group, end) in ends.sorted(by: { $0.key < $1.key }) {
+            guard let partition = group.partition, logs.hasRooms(partition),
+                case .rooms(let state) = try logs.state(of: partition, upTo: end)
+            else { continue }
+            try await body(state, logs)
         }
-        var (last, isOlder) = (base, snapshot != nil)
-        try readEntries(of: cut.group, in: store, base + 1, cut.index) { entry in
-            if entry.kind == .command {
-                let time = try RestoredCluster.time(of: entry)
-                if time > until { return false }
-                // A new cluster writes its first settings before it knows the time.
-                if time > 0 { isOlder = true }
-            }
-            last = entry.index
-            return true
-        }
-        return (last, isOlder)
-    }
-
-    private func time(of group: GroupID, _ state: [UInt8]) throws -> Timestamp? {
-        guard let partition = group.partition else { return nil }
-        if Int(partition.rawValue) < configuration.cluster.partitions {
-            return try PartitionState(partition: partition, snapshot: state, tailBytesMax: 0).now
-        }
-        return try KeyPartition(partition: partition, snapshot: state, share: share(of: partition)).now
+        try store.close()
     }
 }
 

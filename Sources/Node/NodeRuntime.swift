@@ -81,6 +81,8 @@ struct NodeRuntime: Sendable {
         case .cluster(let cluster): learn(cluster)
         case .caughtUp(let shard): if storage.directory.caughtUp(shard, of: inboxes.indices.count) { endDoubt() }
         case .records(let records):
+            // The users of a backup must not log in to the node that shows it.
+            guard !setup.showsBackup else { break }
             self.records.adopt(records)
             takeover.recordsChanged()
         case .agreed(let settings): agreement.adopt(settings)

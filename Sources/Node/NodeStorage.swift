@@ -130,7 +130,7 @@ struct NodeStorage: Sendable {
         )
         incarnation = start.incarnation >> 32
         keyring = try store.readMeta(GossipKeyring.file)
-        records = try NodeStorage.records(in: store)
+        records = setup.showsBackup ? ClusterRecords() : try NodeStorage.records(in: store)
         agreed = try NodeStorage.agreed(in: store)
         let hold = HeldLog.load(from: store, setup.configuration)
         writer = LogWriter(store: store, onFlush: onFlush) { logger.endProcess("the log cannot go on: \($0)") }

@@ -9,12 +9,13 @@ struct StopRequest: Sendable {
     private let requests: AsyncStream<Void>
     private let continuation: AsyncStream<Void>.Continuation
 
-    /// From now on, handles the signals.
-    init(_ logger: Logger) async {
-        let signals = await Signals.stream(SIGTERM, SIGINT)
+    /// From now on, handles the signals, unless they belong to a command within which the node runs.
+    init(_ logger: Logger, handlesSignals: Bool = true) async {
         let (requests, continuation) = AsyncStream.makeStream(of: Void.self)
         self.requests = requests
         self.continuation = continuation
+        guard handlesSignals else { return }
+        let signals = await Signals.stream(SIGTERM, SIGINT)
         // Detached, because it must outlive the caller's task. The cancellation of that task is a request to stop, too.
         Task.detached {
             var isStopping = false

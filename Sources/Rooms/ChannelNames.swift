@@ -40,6 +40,11 @@ package struct ChannelNames: Equatable, Sendable {
         return room.first == ChannelNames.outsideMark ? channel[...] : room
     }
 
+    /// The name of a room without the mark of those that only Redis clients can reach.
+    package static func unmarked(_ room: RoomName) -> ArraySlice<UInt8> {
+        room.isHidden || room.bytes.first == outsideMark ? room.bytes.dropFirst() : room.bytes
+    }
+
     package func channel(of room: RoomName) -> ArraySlice<UInt8> {
         if prefix.isEmpty || room.isHidden { return room.bytes }
         if room == broadcastRoom { return prefix[...] }

@@ -90,6 +90,8 @@ extension PartitionState {
 
     // MARK: For the owner
 
+    /// The rooms that have scheduled messages. They need not exist yet.
+    package var scheduledRooms: [RoomName] { schedule.rooms }
     package var scheduledCount: Int { schedule.count }
 
     /// The size of the scheduled messages in memory.

@@ -2,6 +2,9 @@ import DequeModule
 import Primitives
 
 extension PartitionState {
+    private var hasSlots: Bool { format > PartitionState.firstFormat }
+    private var hasIdentity: Bool { format >= PartitionState.identityFormat }
+
     /// Encodes the state at `applied`, without the messages. Equal replicas produce equal bytes.
     ///
     /// Formats:
@@ -23,8 +26,6 @@ extension PartitionState {
         writer.write(UInt8(namespaces == nil ? 0 : 1))
         namespaces?.encode(into: &writer)
         writer.writeVarint(UInt64(rooms.count))
-        let hasSlots = format > PartitionState.firstFormat
-        let hasIdentity = format >= PartitionState.identityFormat
         if hasSlots {
             writer.writeVarint(UInt64(freeSlots.count))
             for slot in freeSlots { writer.writeVarint(UInt64(slot)) }
@@ -37,9 +38,20 @@ extension PartitionState {
                 writer.writeVarint(milestone.clock)
             }
         }
+        let kinds = StateKind.allCases
         for room in rooms where room.epoch != 0 {
+            for kind in kinds { encode(kind, of: room, into: &writer) }
+        }
+        for kind in kinds { encode(kind, into: &writer) }
+        return writer.bytes
+    }
+
+    private func encode(_ kind: StateKind, of room: Room, into writer: inout ByteWriter) {
+        switch kind {
+        case .rooms:
             writer.writeBytes(room.name.bytes)
             writer.write(room.epoch)
+        case .messages:
             writer.writeVarint(room.first)
             writer.writeVarint(room.next)
             writer.writeVarint(room.bytes)
@@ -57,7 +69,8 @@ extension PartitionState {
                 room.lineage.encode(into: &writer)
                 writer.writeVarint(room.creator.rawValue)
             }
-            room.producers.encode(into: &writer, withUsers: hasIdentity)
+        case .deduplication: room.producers.encode(into: &writer, withUsers: hasIdentity)
+        case .cursors:
             writer.writeVarint(UInt64(room.cursors.count))
             for cursor in room.cursors.rows {
                 writer.writeBytes(cursor.consumer)
@@ -66,17 +79,26 @@ extension PartitionState {
                 writer.write(UInt8(cursor.isOfFormerEpoch ? 1 : 0) | (cursor.isUnowned ? 2 : 0))
                 if hasIdentity { cursor.details.encode(into: &writer) }
             }
+        case .scheduled, .tableKeys, .keys, .functions, .users, .revocations: break
         }
-        relays.encode(into: &writer)
-        writer.writeVarint(UInt64(rejected.count))
-        for row in rejected {
-            writer.writeVarint(row.index)
-            writer.writeVarint(UInt64(row.ordinal))
+    }
+
+    /// Encodes what the partition keeps for all rooms together.
+    private func encode(_ kind: StateKind, into writer: inout ByteWriter) {
+        switch kind {
+        case .deduplication:
+            relays.encode(into: &writer)
+            writer.writeVarint(UInt64(rejected.count))
+            for row in rejected {
+                writer.writeVarint(row.index)
+                writer.writeVarint(UInt64(row.ordinal))
+            }
+        case .scheduled:
+            if hasIdentity { receipts.encode(into: &writer) }
+            if !schedule.isUnused || !tables.isEmpty { schedule.encode(into: &writer, withUsers: hasIdentity) }
+        case .tableKeys: if !tables.isEmpty { encodeTables(into: &writer) }
+        case .rooms, .messages, .cursors, .keys, .functions, .users, .revocations: break
         }
-        if hasIdentity { receipts.encode(into: &writer) }
-        if !schedule.isUnused || !tables.isEmpty { schedule.encode(into: &writer, withUsers: hasIdentity) }
-        if !tables.isEmpty { encodeTables(into: &writer) }
-        return writer.bytes
     }
 
     package init(
@@ -112,8 +134,6 @@ extension PartitionState {
         if try reader.readByte() == 1 { namespaces = try NamespaceTable(from: &reader) }
         // A room takes several bytes, a free slot at least one.
         let count = try reader.readCount(limit: min(1 << 30, reader.remaining), "rooms")
-        let hasSlots = format > PartitionState.firstFormat
-        let hasIdentity = format >= PartitionState.identityFormat
         rooms = Array(repeating: .free, count: count)
         var isFree = [Bool](repeating: false, count: count)
         if hasSlots {

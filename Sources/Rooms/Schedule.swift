@@ -33,6 +33,7 @@ package struct Schedule: Sendable {
 
     var count: Int { rows.count - freeSlots.count }
     var blockedCount: Int { blocked.count }
+    var rooms: [RoomName] { Array(slots.keys) }
     var isUnused: Bool { lastSerial == 0 }
     /// The time of the first message that is not taken.
     var nextDue: Timestamp? { queue.first?.key }

@@ -67,6 +67,7 @@ struct BackupRun {
                     return Outcome(header: header, files: files, bytes: plan.bytes, seconds: seconds)
                 }
             } catch let bad as BackupNodes.BadCopy where !verifiesFirst {
+                await interruption.awaitExit()
                 passOver(bad)
                 verifiesFirst = true
             } catch {
@@ -128,6 +129,7 @@ struct BackupRun {
                 }
                 return plan
             } catch let bad as BackupNodes.BadCopy {
+                await interruption.awaitExit()
                 passOver(bad)
                 if bad.file == nil { sources.removeAll { $0.node == bad.node } }
             }

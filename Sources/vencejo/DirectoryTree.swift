@@ -56,7 +56,8 @@ enum DirectoryTree {
         return remove(path)
     }
 
-    private static func remove(_ path: String) -> Bool {
+    /// Removes `path` and everything in it. Returns false if something is left.
+    static func remove(_ path: String) -> Bool {
         // Symbolic links are removed but never followed: unlink(2) fails only for directories.
         if unlink(path) == 0 || errno == ENOENT { return true }
         guard errno == EISDIR else { return false }

@@ -31,7 +31,7 @@ struct RestoreCommand: AsyncParsableCommand {
     @Option(name: .long, help: "Leave out what was written later, e.g. 2026-12-22T20:00:00Z.")
     var until: String?
 
-    @Option(name: .long, help: "Bring back the messages of these rooms, or the keys of keyed ones, e.g. 'orders:*'.")
+    @Option(name: .long, help: "Bring back what these rooms lack: messages, scheduled ones and keys, e.g. 'orders:*'.")
     var rooms: String?
 
     @Option(name: .long, help: "Bring these keys back, with their expiry, e.g. 'cart:*'.")
@@ -40,7 +40,7 @@ struct RestoreCommand: AsyncParsableCommand {
     @Flag(name: .long, help: "With --keys and --rooms: overwrite keys that are there, instead of leaving them.")
     var replace = false
 
-    @Option(name: .long, help: "With --rooms: the token of a user who may publish there. See: vencejo token --help.")
+    @Option(name: .long, help: "With --rooms, if no admin port can be used: the token of a user who may publish.")
     var token: String?
 
     @Flag(name: .long, help: "Restore beside the running cluster, compare, report the times, and clean up.")
@@ -100,25 +100,31 @@ struct RestoreCommand: AsyncParsableCommand {
         let own = try first.node(of: loaded)
         configuration.nodes = loaded.nodes.map { $0.id == own.id ? own : $0 }
         let began = MonotonicClock.now()
+        let owner = DirectoryOwner(of: own.dataDirectory)
         try DirectoryTree.make(own.dataDirectory)
-        let key = try keyOptions.load()
-        let restore = try NodeRestore(configuration: configuration, node: own.id)
-        let report: NodeRestore.Report
+        let restore = try NodeRestore(configuration: configuration, node: own.id, until: until.flatMap(UTCText.parse))
         do {
-            for file in files { try key.read(file, "restore") { try restore.take($0) } }
-            report = try restore.finish(until: until.flatMap(UTCText.parse))
+            let report = try read(into: restore)
+            let ownership = try owner?.handOver()
+            tell(report, own, configuration, MonotonicClock.now() - began, ownership)
         } catch {
             restore.abandon()
             throw error
         }
-        tell(report, own, configuration, MonotonicClock.now() - began)
+    }
+
+    private func read(into restore: NodeRestore) throws -> NodeRestore.Report {
+        let keys = try keyOptions.load()
+        for file in files { try keys.read(file, "restore") { try restore.take($0) } }
+        return try restore.finish()
     }
 
     private func tell(
         _ restored: NodeRestore.Report,
         _ node: ClusterConfiguration.Node,
         _ configuration: ClusterConfiguration,
-        _ took: Interval
+        _ took: Interval,
+        _ ownership: String?
     ) {
         // A relative data_dir is the node's only if the node has this working directory, too.
         let resolved = realpath(node.dataDirectory, nil)
@@ -129,6 +135,7 @@ struct RestoreCommand: AsyncParsableCommand {
             "Restored for \(node.id) in \(directory), in \(took.roundedSeconds) s.",
             ["node": node.id, "directory": directory, "cluster_id": restored.identity, "restore_ms": took.milliseconds]
         )
+        if let ownership { report.add(ownership, ["ownership": ownership]) }
         report.addMissing(from: restored)
         report.finish()
         if !json { FirstNodeOptions.tellNext(node, configuration, identity: restored.identity) }
@@ -137,35 +144,57 @@ struct RestoreCommand: AsyncParsableCommand {
     // MARK: Beside the running cluster
 
     private func runBeside(_ configuration: ClusterConfiguration) async throws {
-        let folder = work ?? ProcessEnvironment.all["TMPDIR"] ?? "/tmp"
-        let until = until.flatMap(UTCText.parse)
         let metrics = metricsFile.map { BackupMetrics(path: $0, job: .drill, cluster: configuration.cluster.name) }
-        let glob = rooms.map { Glob(Array($0.utf8)) }
-        func isWanted(_ room: RoomName) -> Bool {
-            glob?.matches(room.bytes) == true && configuration.restoresTable(of: "\(room)")
-        }
+        let interruption = BackupInterruption()
+        interruption.watch()
         do {
-            let key = try keyOptions.load()
-            try await RestoredNode.run(files, key, configuration, until: until, tables: isWanted, in: folder) { node in
-                var report = RestoreReport(node.report, isJSON: json)
-                defer { report.finish() }
-                let (written, ready) = (node.restoreTime.milliseconds, node.startTime.milliseconds)
-                report.add(
-                    "Written in \(written) ms, ready after another \(ready) ms.",
-                    ["restore_ms": written, "start_ms": ready]
-                )
-                if drill { return try await rehearse(node, metrics, &report) }
-                if let keys { try await bringBack(keys: keys, from: node, configuration, &report) }
-                if let rooms { try await bringBack(rooms: rooms, from: node, configuration, &report) }
+            let directory = try WorkDirectory(in: work ?? ProcessEnvironment.all["TMPDIR"] ?? "/tmp")
+            interruption.note { directory.remove() }
+            defer { directory.remove() }
+            let own = try RestoredNode.alone(configuration, directory.data)
+            let began = MonotonicClock.now()
+            let restore = try NodeRestore(
+                configuration: own,
+                node: RestoredNode.name,
+                until: until.flatMap(UTCText.parse)
+            )
+            let restored = try read(into: restore)
+            let took = MonotonicClock.now() - began
+            var report = RestoreReport(restored, isJSON: json)
+            defer { report.finish() }
+            report.add(nil, ["restore_ms": took.milliseconds])
+            var isComplete = true
+            if let rooms {
+                isComplete = try await bringBack(rooms: rooms, from: restore, restored.id, configuration, &report)
             }
+            if drill || keys != nil {
+                try await RestoredNode.run(own) { node in
+                    let ready = node.startTime.milliseconds
+                    report.add(
+                        "Written in \(took.milliseconds) ms, ready after another \(ready) ms.",
+                        ["start_ms": ready]
+                    )
+                    if let keys { return try await bringBack(keys: keys, from: node, configuration, &report) }
+                    try await rehearse(RestoreDrill(node: node, stock: restored.stock), after: took, metrics, &report)
+                }
+            } else {
+                report.add(nil, ["start_ms": 0])
+            }
+            guard isComplete else { throw ExitCode.failure }
         } catch {
+            await interruption.awaitExit()
             metrics?.noteFailure()
             throw error
         }
     }
 
-    private func rehearse(_ node: RestoredNode, _ metrics: BackupMetrics?, _ report: inout RestoreReport) async throws {
-        let outcome = try await RestoreDrill(node: node).run()
+    private func rehearse(
+        _ drill: RestoreDrill,
+        after restoreTime: Interval,
+        _ metrics: BackupMetrics?,
+        _ report: inout RestoreReport
+    ) async throws {
+        let outcome = try await drill.run()
         let (rooms, keys) = (outcome.roomReads, outcome.keyReads)
         report.add(
             "Reads of rooms: \(rooms). Reads of keys: \(keys).",
@@ -183,7 +212,7 @@ struct RestoreCommand: AsyncParsableCommand {
             .init(
                 name: "recovery_seconds",
                 help: "How long the last good drill took until its node was ready.",
-                value: (node.restoreTime + node.startTime).seconds
+                value: (restoreTime + drill.node.startTime).seconds
             ),
             .init(
                 name: "longest_read_seconds",
@@ -203,17 +232,19 @@ struct RestoreCommand: AsyncParsableCommand {
         let began = MonotonicClock.now()
         let targets = RedisEndpoint.all(of: configuration)
         let restore = KeyRestore(source: node.redis, targets: targets, pattern: pattern, replaces: replace)
-        try tell(try await restore.run(), of: "keys", as: "keys", since: began, &report)
+        let counts = try await restore.run()
+        tell(counts, of: "keys", as: "keys", since: began, &report)
+        guard isComplete([.keys: counts]) else { throw ExitCode.failure }
     }
 
     /// - Parameter name: how the members of the JSON report begin.
     private func tell(
-        _ outcome: KeyRestore.Outcome,
+        _ outcome: RestoreCounts,
         of subject: String,
         as name: String,
         since began: Instant,
         _ report: inout RestoreReport
-    ) throws {
+    ) {
         let took = MonotonicClock.now() - began
         report.add(
             "\(outcome.copied) \(subject) are back"
@@ -224,57 +255,54 @@ struct RestoreCommand: AsyncParsableCommand {
                 "\(name)_ms": took.milliseconds,
             ]
         )
-        guard outcome.failures > 0 else { return }
-        Output.error("vencejo: \(outcome.failures) \(subject) were not taken: \(outcome.reason)")
-        throw ExitCode.failure
     }
 
+    /// Reports what the cluster has refused.
+    private func isComplete(_ counts: KeyValuePairs<StateKind, RestoreCounts>) -> Bool {
+        for (kind, count) in counts where count.failures > 0 {
+            Output.error("vencejo: \(count.failures) \(kind.title) were not taken: \(count.reason)")
+        }
+        return counts.allSatisfy { $0.value.failures == 0 }
+    }
+
+    private func connect(_ configuration: ClusterConfiguration) async -> any RoomTarget {
+        do {
+            return try await AdminRooms(configuration)
+        } catch {
+            Output.error("vencejo: warning: restoring as a client, which loses tags and senders: \(error)")
+            var settings = ClientSettings()
+            settings.token = token
+            return ClientRooms(configuration.gatewayURLs, settings)
+        }
+    }
+
+    /// Returns false if the cluster has refused something.
     private func bringBack(
         rooms pattern: String,
-        from node: RestoredNode,
+        from restore: NodeRestore,
+        _ backup: UInt64,
         _ configuration: ClusterConfiguration,
         _ report: inout RestoreReport
-    ) async throws {
-        let glob = Glob(Array(pattern.utf8))
-        let all = node.report.stock.rooms.filter { !$0.name.isHidden && glob.matches($0.name.bytes) }.map {
-            "\($0.name)"
-        }
-        if let room = all.first(where: { configuration.isKeyed($0) && !configuration.restoresTable(of: $0) }) {
+    ) async throws -> Bool {
+        let began = MonotonicClock.now()
+        let target = await connect(configuration)
+        let job = RoomRestore.Job(configuration: configuration, target: target, backup: backup, replaces: replace)
+        let outcome = try await RoomRestore.run(job, Glob(Array(pattern.utf8)), from: restore)
+        if let room = outcome.leftOut {
             Output.error("vencejo: keyed rooms of nodes and of connections, such as \(room), are left out")
+        } else if outcome.rooms + outcome.keyedRooms == 0 {
+            Output.error("vencejo: warning: no room of the backup matches \(pattern)")
         }
-        let tables = node.report.stock.tables
-        let others = all.filter { !configuration.isKeyed($0) }
-        if tables.isEmpty || !others.isEmpty { try await publishAgain(others, from: node, configuration, &report) }
-        guard !tables.isEmpty else { return }
-        let began = MonotonicClock.now()
-        let outcome = try await TableRestore(target: configuration, replaces: replace).run(tables)
-        try tell(outcome, of: "keys of \(tables.count) keyed rooms", as: "table_keys", since: began, &report)
-    }
-
-    private func publishAgain(
-        _ names: [String],
-        from node: RestoredNode,
-        _ configuration: ClusterConfiguration,
-        _ report: inout RestoreReport
-    ) async throws {
-        let began = MonotonicClock.now()
-        var settings = ClientSettings()
-        settings.token = token
-        let target = try await VencejoClient.connect(configuration.gatewayURLs, settings: settings)
-        let source = try await node.connect()
-        let restore = RoomRestore(backup: node.report.id, source: source, target: target)
-        let outcome = try await restore.run(names)
-        await source.close()
-        await target.close()
-        let took = MonotonicClock.now() - began
-        report.add(
-            "\(outcome.messages) messages are back in \(outcome.rooms) rooms"
-                + (outcome.repeats > 0 ? ", \(outcome.repeats) were back already" : "")
-                + ", in \(took.roundedSeconds) s.",
-            [
-                "rooms_back": outcome.rooms, "messages_back": outcome.messages,
-                "messages_back_already": outcome.repeats, "rooms_ms": took.milliseconds,
-            ]
-        )
+        if outcome.rooms > 0 || outcome.keyedRooms == 0 { report.add(outcome, took: MonotonicClock.now() - began) }
+        if outcome.keyedRooms > 0 {
+            tell(
+                outcome.tableKeys,
+                of: "keys of \(outcome.keyedRooms) keyed rooms",
+                as: "table_keys",
+                since: began,
+                &report
+            )
+        }
+        return isComplete([.messages: outcome.messages, .scheduled: outcome.scheduled, .tableKeys: outcome.tableKeys])
     }
 }

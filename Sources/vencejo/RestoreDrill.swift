@@ -3,7 +3,6 @@ import Node
 import Primitives
 import RESP
 import Rooms
-import VencejoClient
 
 /// Compares a restored node with the logs of the backup that it comes from, and times reads there.
 struct RestoreDrill {
@@ -32,31 +31,35 @@ struct RestoreDrill {
     private static let samples = 100
 
     let node: RestoredNode
+    let stock: NodeRestore.Stock
 
     func run() async throws -> Outcome {
-        let stock = node.report.stock
         var outcome = Outcome()
         let keys: Int
         (keys, outcome.keyReads) = try await RestoreDrill.keys(node)
+        let found = try await node.admin.post(
+            "/backup/inventory?horizon=\(stock.inventory.horizon)",
+            timeout: .seconds(600)
+        )
+        outcome.differences = try StateInventory(decoding: found).differences(from: stock.inventory)
+        outcome.differences += stock.incomplete.map { "the log of \($0) lacks messages that its rooms retain" }
         // Some may have expired since.
-        if !(stock.keys - stock.expiringKeys...stock.keys ~= keys) {
-            outcome.differences.append("\(keys) keys, the backup has \(stock.keys)")
+        if keys < stock.inventory[.keys].count || keys > stock.keys {
+            outcome.differences.append("clients find \(keys) keys, the backup has \(stock.keys)")
         }
-        let client = try await node.connect()
-        defer { Task { await client.close() } }
-        let rooms = stock.rooms.filter { !$0.name.isHidden }
-        let step = max(1, rooms.count / RestoreDrill.samples)
-        for (name, head) in stride(from: 0, to: rooms.count, by: step).map({ rooms[$0] }) {
+        let rooms = AdminRooms([node.admin])
+        let step = max(1, stock.rooms.count / RestoreDrill.samples)
+        for (name, head) in stride(from: 0, to: stock.rooms.count, by: step).map({ stock.rooms[$0] }) {
             let asked = MonotonicClock.now()
-            let page = try await client.history("\(name)", limit: 1, reverse: true)
-            outcome.roomReads.times.append(MonotonicClock.now() - asked)
-            guard page.top.offset == head.next - 1 else {
-                outcome.differences.append("\(name) ends at \(page.top.offset), the backup at \(head.next - 1)")
-                continue
-            }
-            // Messages expire, too; but the newest one, if there is one, is the room's last.
-            if let last = page.messages.first, last.offset != head.next - 1 {
-                outcome.differences.append("\(name) has lost its message \(head.next - 1)")
+            do {
+                let page = try await rooms.call(.history(name, after: max(head.next, 2) - 2, limit: 1))
+                outcome.roomReads.times.append(MonotonicClock.now() - asked)
+                // Its last message may have expired.
+                if page.top != head.next - 1 || page.publications.contains(where: { $0.offset != page.top }) {
+                    outcome.differences.append("\(name) does not end with message \(head.next - 1), as in the backup")
+                }
+            } catch is RoomRefusal {
+                // Its namespace has become best-effort, so clients cannot read it either.
             }
         }
         return outcome

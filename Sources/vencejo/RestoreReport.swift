@@ -1,6 +1,7 @@
 import EventLoops
 import Node
 import Primitives
+import Rooms
 
 /// Tells what a restore has done: line by line as it happens, or as one JSON object at the end.
 struct RestoreReport {
@@ -12,19 +13,21 @@ struct RestoreReport {
         self.isJSON = isJSON
         let (stock, time) = (restored.stock, UTCText.of(restored.time))
         let age = (max(WallClock.now(), restored.time) - restored.time) / 1000
+        let kinds = StateKind.allCases.reduce("") { text, kind in
+            text + (text.isEmpty ? "" : kind == .messages ? " with " : ", ") + "\(stock.count(of: kind)) \(kind.title)"
+        }
         add(
             """
             The backup has the cluster "\(restored.cluster)" as of \(time), \(RestoreReport.span(age)) ago: \
-            \(stock.rooms.count) rooms with \(stock.messages) messages, \(stock.keys) keys, \(stock.users) users, \
-            \(stock.revocations) revocations, \(SizeText.short(restored.bytes)).
+            \(kinds), \(SizeText.short(restored.bytes)).
             """,
             [
                 "cluster": restored.cluster, "as_of": time, "age_seconds": age, "backups": restored.backups,
-                "groups": restored.groups, "bytes": restored.bytes, "rooms": stock.rooms.count,
-                "messages": stock.messages, "keys": stock.keys, "expiring_keys": stock.expiringKeys,
-                "users": stock.users, "revocations": stock.revocations,
+                "groups": restored.groups, "bytes": restored.bytes, "expiring_keys": stock.expiringKeys,
             ]
         )
+        for kind in StateKind.allCases { add(nil, [kind.rawValue: stock.count(of: kind)]) }
+        for group in stock.incomplete { Output.error("vencejo: warning: the oldest messages of \(group) are missing") }
     }
 
     /// Adds a line for people, and the same for programs. Values are texts, lists of texts, numbers or booleans.
@@ -41,6 +44,30 @@ struct RestoreReport {
         }
     }
 
+    /// Adds the messages that `--rooms` has brought back.
+    mutating func add(_ outcome: RoomRestore.Outcome, took: Interval) {
+        let (messages, scheduled) = (outcome.messages, outcome.scheduled)
+        var line = "\(messages.copied) messages are back in \(outcome.rooms) rooms"
+        if messages.kept > 0 { line += ", \(messages.kept) were back already or never gone" }
+        if outcome.expired > 0 { line += ", \(outcome.expired) have outlived their own time to live" }
+        add(
+            "\(line), in \(took.roundedSeconds) s.",
+            [
+                "rooms_back": outcome.rooms, "messages_back": messages.copied, "messages_back_already": messages.kept,
+                "messages_expired": outcome.expired, "messages_refused": messages.failures,
+                "rooms_ms": took.milliseconds,
+            ]
+        )
+        add(
+            scheduled.done == 0
+                ? nil : "\(scheduled.copied) scheduled messages are back, \(scheduled.kept) were there.",
+            [
+                "scheduled_back": scheduled.copied, "scheduled_left": scheduled.kept,
+                "scheduled_refused": scheduled.failures,
+            ]
+        )
+    }
+
     /// Adds what a new cluster lacks.
     mutating func addMissing(from restored: NodeRestore.Report) {
         let (time, records) = (UTCText.of(restored.time), UTCText.of(restored.recordsTime))
@@ -48,7 +75,7 @@ struct RestoreReport {
             """
             Missing: what was acknowledged after \(time), and changes of users and revocations\
             \(records == time ? " since then" : " after \(records)").
-            Rooms begin new epochs, which tells clients of it. Named cursors get the retained messages again.
+            Rooms begin new epochs, which tells clients of it. Named cursors continue where they were at the backup.
             """,
             ["missing_after": time, "users_missing_after": records]
         )

@@ -2,26 +2,20 @@ import ClusterConfiguration
 import EventLoops
 import Glibc
 import Locks
-import LogStorage
 import Logging
 import Node
 import Primitives
 import RESP
-import Rooms
 import SystemOpenSSL
-import Tokens
-import VencejoClient
 
 /// A node of its own, beside the running cluster, with everything that a backup has. It runs within this process, on
-/// free loopback ports, and its data directory is deleted at the end.
+/// free loopback ports.
 struct RestoredNode: Sendable {
-    private static let name = "restored"
+    static let name = "restored"
     private static let patience = Interval.seconds(600)
 
     let configuration: ClusterConfiguration
-    let report: NodeRestore.Report
-    /// How long it took to write the data directory, and until the node was ready.
-    let restoreTime: Interval
+    /// How long it took until the node was ready.
     let startTime: Interval
 
     var node: ClusterConfiguration.Node { configuration.nodes[0] }
@@ -31,37 +25,15 @@ struct RestoredNode: Sendable {
         return RedisEndpoint(url)
     }
 
-    /// A client that may read every room, users' own rooms too.
-    func connect() async throws -> VencejoClient {
-        var settings = ClientSettings()
-        let claims = #"{"caps":[{"channels":["*"],"match":"wildcard","allow":["sub","hst"]}]}"#
-        settings.token = try TokenKeys.sign(Array(claims.utf8), secret: configuration.auth.tokenSecret.text)
-        let url = "ws://127.0.0.1:\(node.gatewayPort)/connection/websocket"
-        return try await VencejoClient.connect([url], settings: settings)
+    var admin: AdminClient {
+        AdminClient(host: "127.0.0.1", port: node.adminPort, password: configuration.admin.password)
     }
 
-    /// Restores the backups in a new directory in `folder`, starts a node there, and calls `body`.
-    static func run<Result>(
-        _ files: [String],
-        _ key: BackupKeys,
-        _ configuration: ClusterConfiguration,
-        until: Timestamp?,
-        tables: (RoomName) -> Bool,
-        in folder: String,
-        _ body: (RestoredNode) async throws -> Result
-    ) async throws -> Result {
-        var template = Array("\(folder)/vencejo-restore-XXXXXX".utf8CString)
-        guard mkdtemp(&template) != nil else { throw BackupFailure(folder, errno) }
-        let directory = String(
-            decoding: template.dropLast().map(UInt8.init(bitPattern:)),
-            as: UTF8.self
-        )
-        defer { try? PosixDisk().removeAll(in: directory) }
-        let own = try alone(configuration, directory)
-        let began = MonotonicClock.now()
-        let restore = try NodeRestore(configuration: own, node: name, keepsRecords: false)
-        for file in files { try key.read(file, "restore") { try restore.take($0) } }
-        let report = try restore.finish(until: until, tables: tables)
+    /// Starts the node of a configuration that `alone` has made, and calls `body`.
+    static func run<Result>(_ unbound: ClusterConfiguration, _ body: (RestoredNode) async throws -> Result) async throws
+        -> Result
+    {
+        let own = try withFreePorts(unbound)
         let restored = MonotonicClock.now()
         LogThreshold.set(.error)
         let logger = Logger(label: name) { ThresholdLogHandler(label: $0, format: .text) }
@@ -82,12 +54,7 @@ struct RestoredNode: Sendable {
         }
         do {
             try await awaitReady(own, ending)
-            let node = RestoredNode(
-                configuration: own,
-                report: report,
-                restoreTime: restored - began,
-                startTime: MonotonicClock.now() - restored
-            )
+            let node = RestoredNode(configuration: own, startTime: MonotonicClock.now() - restored)
             let result = try await body(node)
             service.cancel()
             await service.value
@@ -122,7 +89,7 @@ struct RestoredNode: Sendable {
 
     /// The configuration with this node only. It keeps what belongs to the data. Its ports let only this process in:
     /// they ask for secrets that nobody else knows.
-    private static func alone(
+    static func alone(
         _ configuration: ClusterConfiguration,
         _ directory: String
     ) throws -> ClusterConfiguration {
@@ -131,9 +98,7 @@ struct RestoredNode: Sendable {
         own.cluster.backplane = .cluster
         own.cluster.id = ""
         var node = ClusterConfiguration.Node()
-        let ports = try freePorts(3)
         (node.id, node.dataDirectory) = (name, directory)
-        (node.gatewayPort, node.respPort, node.adminPort) = (ports[0], ports[1], ports[2])
         own.nodes = [node]
         (own.auth, own.tls, own.admin, own.mesh) = (.init(), .init(), .init(), .init())
         (own.roles, own.log.minFreeDisk) = ([], 0)
@@ -141,10 +106,13 @@ struct RestoredNode: Sendable {
         (own.webhooks, own.lifecycle.stream) = ([], "")
         let secret = try SecureRandom.bytes(count: 32).map { String($0, radix: 16) }.joined()
         (own.auth.tokenSecret, own.resp.password, own.admin.password) = (Secret(secret), Secret(secret), Secret(secret))
-        for index in own.namespaces.indices {
-            own.namespaces[index].anonymousSubscribe = true
-            own.namespaces[index].subscribeRoles = []
-        }
+        return own
+    }
+
+    private static func withFreePorts(_ configuration: ClusterConfiguration) throws -> ClusterConfiguration {
+        var own = configuration
+        let ports = try freePorts(3)
+        (own.nodes[0].gatewayPort, own.nodes[0].respPort, own.nodes[0].adminPort) = (ports[0], ports[1], ports[2])
         return own
     }
 

@@ -5,9 +5,8 @@ import EventLoops
 import Primitives
 import Rooms
 
-/// Copies the keys of a backup's keyed rooms into the running cluster, through its HTTP API.
-///
-/// A room's history would not do: it only has the latest changes, which would undo newer ones and leave out older keys.
+/// Copies the keys of a backup's keyed rooms into the running cluster, through its HTTP API. This is the way
+/// where no admin port can be used, and does not keep senders.
 struct TableRestore: Sendable {
     /// Well below the 1,000 commands of a batch.
     private static let together = 500
@@ -18,16 +17,14 @@ struct TableRestore: Sendable {
     /// Keys that are there are overwritten.
     let replaces: Bool
 
-    func run(_ tables: [(room: RoomName, table: KeyedTable)]) async throws -> KeyRestore.Outcome {
-        var outcome = KeyRestore.Outcome()
-        for (room, table) in tables {
-            var next: [UInt8]? = []
-            while let after = next {
-                let now = WallClock.now()
-                let page = table.page(after: after[...], limit: TableRestore.together, bytes: 1 << 20, at: now)
-                try await write(try page.publications.map { try command(for: $0, of: table, in: room, now) }, &outcome)
-                next = page.next
-            }
+    func run(_ table: KeyedTable, of room: RoomName) async throws -> RestoreCounts {
+        var outcome = RestoreCounts()
+        var next: [UInt8]? = []
+        while let after = next {
+            let now = WallClock.now()
+            let page = table.page(after: after[...], limit: TableRestore.together, bytes: 1 << 20, at: now)
+            try await write(try page.publications.map { try command(for: $0, of: table, in: room, now) }, &outcome)
+            next = page.next
         }
         return outcome
     }
@@ -51,7 +48,7 @@ struct TableRestore: Sendable {
         return json + (replaces ? "}}" : #","key_mode":"if_new"}}"#).utf8
     }
 
-    private func write(_ commands: [[UInt8]], _ outcome: inout KeyRestore.Outcome) async throws {
+    private func write(_ commands: [[UInt8]], _ outcome: inout RestoreCounts) async throws {
         var (waiting, progress) = (commands[...], MonotonicClock.now())
         while !waiting.isEmpty {
             var room = target.limits.httpBody - 32

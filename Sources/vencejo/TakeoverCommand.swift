@@ -31,9 +31,11 @@ struct TakeoverCommand: AsyncParsableCommand {
                 guard configuration.cluster.backplane == .cluster else {
                     throw TakeoverRefusal("set backplane = \"cluster\" in the file, and unset REDIS_ENABLED")
                 }
+                let owner = DirectoryOwner(of: node.dataDirectory)
                 try DirectoryTree.make(node.dataDirectory)
                 let identity = try TakeoverFounding.found(configuration, by: node, at: WallClock.now())
                 Output.line("\(node.id) will found a cluster whose rooms stay in Redis for now.")
+                if let owner { Output.line(try owner.handOver()) }
                 FirstNodeOptions.tellNext(node, configuration, identity: identity)
                 Output.line("Then: vencejo takeover finish")
             } catch {

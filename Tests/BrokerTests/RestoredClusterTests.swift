@@ -19,7 +19,7 @@ import Testing
         leaders: ["n1", "n1", "n1"]
     )
 
-    private static func restored(keepsRecords: Bool) throws -> (old: ControlState, new: RestoredCluster) {
+    private static func restored() throws -> (old: ControlState, new: RestoredCluster) {
         let table = PlacementTable(epoch: 1, replicas: Array(repeating: old.map(\.id), count: 2))
         let row = ClusterRecords.Change.Row(name: Array("redis-user/ann".utf8), value: [1])
         let commands: [ControlCommand] = [
@@ -37,15 +37,14 @@ import Testing
             snapshot: [],
             entries: entries,
             node: node,
-            time: 5,
-            keepsRecords: keepsRecords
+            time: 5
         )
         return (state, cluster)
     }
 
     @Test("a restored cluster is another one: it has one member, and never admits those of the old one")
     func control() throws {
-        let (old, cluster) = try Self.restored(keepsRecords: true)
+        let (old, cluster) = try Self.restored()
         let new = cluster.control
         #expect(new.members.map(\.id) == [NodeID(77)] && Self.old.allSatisfy { new.isFormer($0.id) })
         #expect(new.cluster != nil && new.cluster != old.cluster)
@@ -55,12 +54,11 @@ import Testing
         let snapshot = cluster.controlSnapshot(after: 9)
         #expect(try ControlState(snapshot: snapshot.state) == new)
         #expect(snapshot.descriptor.index == 10 && snapshot.descriptor.membership.voters == [NodeID(77)])
-        #expect(try Self.restored(keepsRecords: false).new.control.records.rows().isEmpty)
     }
 
     @Test("rooms go on with new epochs, keys as they are, both in a term in which nobody has voted")
     func partitions() throws {
-        let cluster = try Self.restored(keepsRecords: true).new
+        let cluster = try Self.restored().new
         var random = Xoshiro256(seed: 1)
         let rooms = cluster.beginning(of: PartitionID(0), after: 9, random: &random)
         let keys = cluster.beginning(of: PartitionID(1), after: 9, random: &random)

@@ -59,6 +59,15 @@ enum BackupFiles {
 }
 
 extension ProcessCluster {
+    /// The environment of a command whose configuration names no admin ports.
+    func withoutAdminPorts() throws -> [String: String] {
+        var closed = nodes
+        for index in closed.indices { closed[index].admin = 0 }
+        let path = directory + "/remote.toml"
+        try toml(nodes: closed).write(toFile: path, atomically: true, encoding: .utf8)
+        return ["VENCEJO_CONFIG": path]
+    }
+
     /// Runs the program with this cluster's configuration.
     func command(_ arguments: [String], _ environment: [String: String] = [:]) async throws
         -> (exit: ChildProcess.Exit, text: String)

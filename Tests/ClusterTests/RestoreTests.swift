@@ -164,6 +164,8 @@ extension RealProcesses {
                 redis.close()
 
                 let rooms = ["restore", file, "--rooms", "kept:*", "--work", work]
+                #expect(try await Self.run(cluster, rooms).text.contains("0 messages are back in 1 rooms, 20 were"))
+                _ = try await cluster.post(0, "/api/history_remove", #"{"channel":"kept:orders"}"#)
                 let published = try await Self.run(cluster, rooms)
                 #expect(published.exit == .code(0) && published.text.contains("20 messages are back in 1 rooms"))
                 let again = try await Self.run(cluster, rooms)
@@ -172,7 +174,7 @@ extension RealProcesses {
                     String(decoding: $0.data, as: UTF8.self)
                 }
                 let once: [String] = (1...20).map { "\($0)" }
-                #expect(texts == once + once)
+                #expect(texts == once)
                 await client.close()
                 #expect(try Self.files(work).isEmpty)
             }
@@ -217,9 +219,11 @@ extension RealProcesses {
                 #expect(try await call("map_clear", #"{"channel":"board"}"#).contains(#""num_keys":603"#))
                 try await call("map_publish", #"{"channel":"board","key":"k7","data":"new"}"#)
                 let restore = ["restore", file, "--rooms", "board*", "--work", cluster.directory]
-                let keyless = try await Self.run(cluster, restore)
+                // Without admin ports, the HTTP API is the way.
+                let remote = try cluster.withoutAdminPorts()
+                let keyless = try await cluster.command(restore, remote)
                 #expect(keyless.exit == .code(1) && keyless.text.contains("a valid key is needed"), "\(keyless)")
-                let back = try await Self.run(cluster, restore, environment)
+                let back = try await cluster.command(restore, remote.merging(environment) { $1 })
                 #expect(back.exit == .code(0), "\(back)")
                 #expect(back.text.contains("602 keys of 1 keyed rooms are back, 1 are there"), "\(back)")
                 #expect(try await row("k7").contains(#""data":"new""#))

@@ -3,24 +3,9 @@ import Glibc
 import Node
 import Primitives
 import RESP
-import VencejoClient
 
 /// Copies keys from a restored node into the running cluster.
 struct KeyRestore: Sendable {
-    struct Outcome: Sendable {
-        var copied = 0
-        /// Keys that the cluster has, too.
-        var kept = 0
-        var failures = 0
-        /// The first refusal.
-        var reason = ""
-
-        mutating func noteFailure(_ text: String) {
-            failures += 1
-            if reason.isEmpty { reason = text }
-        }
-    }
-
     private static let databases = 16
     /// Keys that are read at once. They are few, because their sizes are not known before.
     private static let together = 32
@@ -36,7 +21,7 @@ struct KeyRestore: Sendable {
     let replaces: Bool
 
     /// Runs on a thread of its own, because connections of this kind block.
-    func run() async throws -> Outcome {
+    func run() async throws -> RestoreCounts {
         try await withCheckedThrowingContinuation { continuation in
             BackgroundThread.detach {
                 do throws(ImportSocketError) {
@@ -56,9 +41,9 @@ struct KeyRestore: Sendable {
         throw failure
     }
 
-    private func copy() throws(ImportSocketError) -> Outcome {
+    private func copy() throws(ImportSocketError) -> RestoreCounts {
         let (from, to) = (try RedisQuestions(source), try connect())
-        var outcome = Outcome()
+        var outcome = RestoreCounts()
         for database in 0..<KeyRestore.databases {
             for side in [from, to] {
                 if let error = try side.ask("SELECT", "\(database)").errorText {
@@ -105,7 +90,7 @@ struct KeyRestore: Sendable {
         return commands
     }
 
-    private func write(_ commands: [[[UInt8]]], _ to: RedisQuestions, _ outcome: inout Outcome)
+    private func write(_ commands: [[[UInt8]]], _ to: RedisQuestions, _ outcome: inout RestoreCounts)
         throws(ImportSocketError)
     {
         guard !commands.isEmpty else { return }
@@ -116,58 +101,6 @@ struct KeyRestore: Sendable {
             }
             if error.hasPrefix("BUSYKEY") { outcome.kept += 1 } else { outcome.noteFailure(error) }
         }
-    }
-}
-
-/// Publishes the messages of a restored node's rooms again, in the running cluster.
-struct RoomRestore: Sendable {
-    struct Outcome: Sendable {
-        var rooms = 0
-        var messages = 0
-        /// Messages that an earlier run has published.
-        var repeats = 0
-    }
-
-    private static let together = 32
-
-    /// Of the backup. The messages' idempotency keys are made from it.
-    let backup: UInt64
-    let source: VencejoClient
-    let target: VencejoClient
-
-    /// Each room gets its messages in their order.
-    func run(_ rooms: [String]) async throws -> Outcome {
-        var outcome = Outcome()
-        var waiting = rooms[...]
-        try await withThrowingTaskGroup(of: (Int, Int).self) { group in
-            for _ in 0..<RoomRestore.together {
-                if let room = waiting.popFirst() { group.addTask { try await copy(room) } }
-            }
-            while let (messages, repeats) = try await group.next() {
-                outcome.rooms += 1
-                outcome.messages += messages
-                outcome.repeats += repeats
-                if let room = waiting.popFirst() { group.addTask { try await copy(room) } }
-            }
-        }
-        return outcome
-    }
-
-    private func copy(_ room: String) async throws -> (Int, Int) {
-        var position = RoomPosition(
-            epoch: try await source.history(room, limit: 0).top.epoch,
-            offset: 0
-        )
-        var (messages, repeats) = (0, 0)
-        while case let page = try await source.history(room, since: position), !page.messages.isEmpty {
-            for message in page.messages {
-                let key = "restore-\(String(backup, radix: 16))-\(message.offset)"
-                let receipt = try await target.publish(room, message.data, idempotencyKey: key)
-                if receipt.isDuplicate { repeats += 1 } else { messages += 1 }
-                position.offset = message.offset
-            }
-        }
-        return (messages, repeats)
     }
 }
 

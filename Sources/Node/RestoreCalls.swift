@@ -1,0 +1,95 @@
+import Admin
+import Broker
+import EventLoops
+import Hubs
+import Primitives
+import Rooms
+
+/// Answers `POST /backup/rooms`, through which `vencejo restore` reads and writes rooms. After status 503, the call may
+/// be repeated; 409 means that the room will not take it.
+struct RestoreCalls: Sendable {
+    private typealias Outcome = Result<[UInt8], BackupRefusal>
+
+    let inboxes: ShardInboxes
+
+    func answer(_ body: [UInt8]) async -> Result<[UInt8], BackupRefusal> {
+        let call: RestoreCall
+        do { call = try RestoreCall(decoding: body) } catch {
+            return RestoreCalls.refuse(400, "this is no call of vencejo restore: \(error)")
+        }
+        return await withCheckedContinuation { continuation in
+            inboxes.post(.call { RestoreCalls.ask(call, $0) { continuation.resume(returning: $0) } }, to: 0)
+        }
+    }
+
+    private static func refuse(_ status: UInt16, _ reason: String) -> Outcome {
+        .failure(BackupRefusal(status: status, reason: reason))
+    }
+
+    private static func ask(_ call: RestoreCall, _ runtime: ShardRuntime, _ done: @escaping (Outcome) -> Void) {
+        let hub = runtime.broker.hub
+        guard hub.takesOrders else { return done(refusal(.noOrders)) }
+        // Members with older programs could not read who has written something.
+        let keepsAuthors = runtime.broker.featureLevel >= 4
+        func send(_ count: Int, _ request: (RequestToken) -> Void) {
+            runtime.operatorRequests.ask(hub, count: count, request) { answers in
+                done(answers.map { outcome(of: $0, hub) } ?? refusal(.busy))
+            }
+        }
+        switch call {
+        case .history(let room, let after, let limit):
+            send(1) {
+                hub.history($0, room: room, since: Position(epoch: 0, offset: after), limit: limit, reverse: false)
+            }
+        case .scheduled(let room, let place):
+            send(1) { hub.scheduled($0, room: room, after: place, limit: SchedulePage.limitMax) }
+        case .publish(let commands):
+            send(commands.count) { token in
+                var command = commands[Int(token.command)]
+                if !keepsAuthors { command.author = .unknown }
+                hub.change(token, command)
+            }
+        case .order(let orders):
+            send(orders.count) { token in
+                var order = orders[Int(token.command)]
+                if !keepsAuthors, case .schedule(let room, var message, let delay) = order {
+                    message.author = .unknown
+                    order = .schedule(room, message, delay: delay)
+                }
+                hub.order(token, order)
+            }
+        }
+    }
+
+    private static func outcome(of directives: [EdgeDirective], _ hub: Hub) -> Outcome {
+        var answer = RestoreAnswer()
+        for directive in directives {
+            switch directive {
+            case .published(_, .success(let outcome)), .published(_, .failure(.refused(let outcome))):
+                answer.outcomes.append(outcome)
+            case .history(_, let room, .success(let page)):
+                let policy = hub.policy(for: room)
+                (answer.top, answer.publications) = (page.offset, page.publications)
+                (answer.retentionCount, answer.retentionBytes) = (policy.retentionCount, policy.retentionBytes)
+            case .channels(_, .success(.scheduled(let page))):
+                (answer.scheduledIDs, answer.next) = (page.messages.map(\.id), page.next)
+            case .published(_, .failure(let error)), .history(_, _, .failure(let error)),
+                .channels(_, .failure(let error)):
+                return refusal(error)
+            default: assertionFailure("an answer to another request")
+            }
+        }
+        return .success(answer.encoded())
+    }
+
+    private static func refusal(_ error: RequestError) -> Outcome {
+        switch error {
+        case .notStored: refuse(409, "its namespace stores no messages: give it another class")
+        case .messageTooLarge(let limit): refuse(409, "a message has more than the \(limit) bytes that the node takes")
+        case .noOrders: refuse(503, "the cluster is below feature level 3, or its rooms are still in Redis")
+        case .noQuorum: refuse(503, "a partition has no majority: see vencejo status")
+        case .noRoom: refuse(503, "the disks are full")
+        default: refuse(503, "the cluster is too busy (\(error))")
+        }
+    }
+}

@@ -1,0 +1,104 @@
+import BackupFormat
+import Broker
+import Keys
+import LogStorage
+import Primitives
+import Rooms
+
+/// Reads the logs that a restore has put together. No node runs on them, so nothing in them expires.
+package struct RestoredLogs: Sendable {
+    private static let readBytes = 1 << 20
+
+    private let store: LogStore<PosixDisk>
+    private let cut: ClusterCut
+
+    init(_ store: LogStore<PosixDisk>, _ cut: ClusterCut) {
+        self.store = store
+        self.cut = cut
+    }
+
+    /// Calls `body` for the entries `first...last` until it returns false.
+    func readEntries(of group: GroupID, _ first: LogIndex, _ last: LogIndex, _ body: (Entry) throws -> Bool) throws {
+        var next = first
+        while next <= last {
+            let entries = try store.read(group: group, from: next, upTo: last, maxBytes: RestoredLogs.readBytes)
+            guard !entries.isEmpty else { throw NodeError.shortLog(group: group, entry: next) }
+            for entry in entries { guard try body(entry) else { return } }
+            next += LogIndex(entries.count)
+        }
+    }
+
+    func hasRooms(_ partition: PartitionID) -> Bool { Int(partition.rawValue) < cut.partitions }
+
+    /// Applies a partition's log up to `end`.
+    func state(of partition: PartitionID, upTo end: LogIndex) throws -> SnapshotState {
+        let group = GroupID(partition: partition)
+        let snapshot = try store.newestSnapshot(group: group)
+        func replay<Effect>(_ apply: (Entry, inout [Effect]) throws -> Void) throws {
+            var effects: [Effect] = []
+            try readEntries(of: group, (snapshot?.descriptor.index ?? 0) + 1, end) { entry in
+                if entry.kind == .command { try apply(entry, &effects) }
+                effects.removeAll(keepingCapacity: true)
+                return true
+            }
+        }
+        if hasRooms(partition) {
+            var rooms = PartitionState(partition: partition, tailBytesMax: 0)
+            if let snapshot {
+                rooms = try PartitionState(partition: partition, snapshot: snapshot.state, tailBytesMax: 0)
+            }
+            try replay { try rooms.apply(index: $0.index, data: $0.data, into: &$1) }
+            rooms.skip(to: end)
+            return .rooms(rooms)
+        }
+        let share = KeyShare(partition: Int(partition.rawValue) - cut.partitions, of: cut.keyPartitions)
+        var keys = KeyPartition(partition: partition, share: share)
+        if let snapshot { keys = try KeyPartition(partition: partition, snapshot: snapshot.state, share: share) }
+        try replay { try keys.apply(index: $0.index, data: $0.data, into: &$1) }
+        return .keys(keys)
+    }
+
+    /// Returns the next page of the messages that a room has retained. It is empty at the end.
+    package func messages(of room: RoomName, in state: PartitionState, from offset: UInt64) throws -> [Publication] {
+        switch state.read(room, from: offset, limit: 4096, maxBytes: RestoredLogs.readBytes) {
+        case .publications(let publications): return publications
+        case .log(var scan):
+            let group = GroupID(partition: state.partition)
+            while !scan.isComplete {
+                guard scan.index <= state.applied else { throw NodeError.shortLog(group: group, entry: scan.index) }
+                try readEntries(of: group, scan.index, min(scan.furthest, state.applied)) { entry in
+                    while !scan.isComplete, entry.index == scan.index { try scan.consume(entry) }
+                    return !scan.isComplete && scan.index == entry.index + 1
+                }
+            }
+            return scan.publications
+        }
+    }
+
+    /// Returns the last entry of a partition that was written until then, and whether there is any.
+    func lastEntry(of partition: PartitionID, upTo end: LogIndex, until: Timestamp) throws -> (
+        index: LogIndex, isOlder: Bool
+    ) {
+        let group = GroupID(partition: partition)
+        let snapshot = try store.newestSnapshot(group: group)
+        let time = snapshot.map { GroupVerifier.time(ofSnapshot: $0.state, hasRooms: hasRooms(partition)) } ?? 0
+        guard time <= until else {
+            throw RestoreRefusal(
+                "\(group) can only be restored from \(UTCText.of(time + 999)) on: `vencejo backup check DIR` lists the "
+                    + "moments that your backups have"
+            )
+        }
+        var (last, isOlder) = (snapshot?.descriptor.index ?? 0, snapshot != nil)
+        try readEntries(of: group, last + 1, end) { entry in
+            if entry.kind == .command {
+                let time = try RestoredCluster.time(of: entry)
+                if time > until { return false }
+                // A new cluster writes its first settings before it knows the time.
+                if time > 0 { isOlder = true }
+            }
+            last = entry.index
+            return true
+        }
+        return (last, isOlder)
+    }
+}

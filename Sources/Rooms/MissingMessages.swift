@@ -1,0 +1,62 @@
+import Primitives
+
+/// Finds the messages of a backup that a running room lacks.
+///
+/// The room has a message if it has the original, with the same offset, time and content, or else another message with
+/// the same content, which is what an earlier restore leaves. Each message of the room stands for one of the backup.
+package struct MissingMessages: Sendable {
+    private struct Identity: Hashable {
+        var offset: UInt64
+        var time: Timestamp
+        var content: SHA1
+
+        init(_ publication: Publication) {
+            (offset, time) = (publication.offset, publication.timestamp)
+            // A copy only has the rest of its time to live.
+            var message = try? MessageBody(decoding: publication.body)
+            message?.timeToLive = 0
+            content = SHA1(message?.encoded() ?? Array(publication.body))
+        }
+    }
+
+    private var present: Set<Identity> = []
+    private var presentBytes: UInt64 = 0
+    private var saved: [(identity: Identity, bytes: UInt64)] = []
+
+    package init() {}
+
+    package mutating func notePresent(_ publication: Publication) {
+        present.insert(Identity(publication))
+        presentBytes += UInt64(publication.body.count)
+    }
+
+    /// Takes the backup's messages in their order.
+    package mutating func noteSaved(_ publication: Publication) {
+        saved.append((Identity(publication), UInt64(publication.body.count)))
+    }
+
+    /// Returns the offsets of the messages to restore, and how many the room has. If not all fit into its retention
+    /// (0: no limit), the oldest are `excess`: they would push newer messages out.
+    package func select(retentionCount: UInt64, retentionBytes: UInt64) -> (
+        offsets: Set<UInt64>, present: Int, excess: Int
+    ) {
+        var copies: [SHA1: Int] = [:]
+        for other in present.subtracting(saved.map(\.identity)) { copies[other.content, default: 0] += 1 }
+        let missing = saved.filter { identity, _ in
+            guard !present.contains(identity) else { return false }
+            guard let count = copies[identity.content], count > 0 else { return true }
+            copies[identity.content] = count - 1
+            return false
+        }
+        var (count, bytes) = (UInt64(present.count), presentBytes)
+        var offsets: Set<UInt64> = []
+        for message in missing.reversed() {
+            guard retentionCount == 0 || count < retentionCount, retentionBytes == 0 || bytes < retentionBytes else {
+                break
+            }
+            (count, bytes) = (count + 1, bytes + message.bytes)
+            offsets.insert(message.identity.offset)
+        }
+        return (offsets, saved.count - missing.count, missing.count - offsets.count)
+    }
+}

@@ -1,0 +1,134 @@
+import Primitives
+
+/// What `vencejo restore` asks of a node's admin port. Names and messages travel as they are stored, because no client
+/// protocol can carry all of them.
+package enum RestoreCall: Equatable, Sendable {
+    case history(RoomName, after: UInt64, limit: Int)
+    case scheduled(RoomName, after: SchedulePlace)
+    case publish([PublishCommand])
+    case order([RoomOrder])
+
+    /// The most commands in one call.
+    package static let commandLimit = 256
+
+    package func encoded() -> [UInt8] {
+        var writer = ByteWriter()
+        func write(_ tag: UInt8, _ room: RoomName, _ numbers: UInt64...) {
+            writer.write(tag)
+            writer.writeBytes(room.bytes)
+            for number in numbers { writer.writeVarint(number) }
+        }
+        func write(_ tag: UInt8, commands: [[UInt8]]) {
+            writer.write(tag)
+            writer.writeVarint(UInt64(commands.count))
+            for command in commands { writer.writeBytes(command) }
+        }
+        switch self {
+        case .history(let room, let after, let limit): write(0, room, after, UInt64(limit))
+        case .scheduled(let room, let place): write(1, room, place.due, place.serial)
+        case .publish(let commands): write(2, commands: commands.map { $0.encoded() })
+        case .order(let orders): write(3, commands: orders.map { $0.encoded() })
+        }
+        return writer.bytes
+    }
+
+    /// Also refuses messages that replicas or subscribers could not read.
+    package init(decoding bytes: [UInt8]) throws(DecodeError) {
+        self = try bytes.decoded { (reader) throws(DecodeError) in
+            switch try reader.readByte() {
+            case 0:
+                let room = RoomName(try reader.readBytes(limit: 1024, "room"))
+                return .history(room, after: try reader.readVarint(), limit: try reader.readCount(limit: .max, "limit"))
+            case 1:
+                let room = RoomName(try reader.readBytes(limit: 1024, "room"))
+                return .scheduled(
+                    room,
+                    after: SchedulePlace(due: try reader.readVarint(), serial: try reader.readVarint())
+                )
+            case 2: return .publish(try RestoreCall.readCommands(&reader, of: bytes))
+            case 3: return .order(try RestoreCall.readOrders(&reader))
+            case let tag: throw .unknown(field: "call", value: UInt64(tag))
+            }
+        }
+    }
+
+    private static func readCommands(_ reader: inout ByteReader, of bytes: [UInt8]) throws(DecodeError)
+        -> [PublishCommand]
+    {
+        var commands: [PublishCommand] = []
+        for _ in 0..<(try reader.readCount(limit: commandLimit, "commands")) {
+            let command = try PublishCommand(from: &reader, of: bytes)
+            let key = try MessageBody(decoding: command.body).key ?? []
+            guard command.terms == nil || (1...TableTerms.keyBytesMax).contains(key.count) else {
+                throw .malformed("key")
+            }
+            commands.append(command)
+        }
+        return commands
+    }
+
+    private static func readOrders(_ reader: inout ByteReader) throws(DecodeError) -> [RoomOrder] {
+        var orders: [RoomOrder] = []
+        for _ in 0..<(try reader.readCount(limit: commandLimit, "orders")) {
+            let count = try reader.readCount(limit: reader.remaining, "order")
+            let order = try RoomOrder(decoding: try reader.readRaw(count: count))
+            guard case .schedule(_, let message, _) = order else { throw .malformed("order") }
+            _ = try MessageBody(decoding: message.body[...])
+            orders.append(order)
+        }
+        return orders
+    }
+}
+
+/// The answer to a `RestoreCall`. Each call fills its own members.
+package struct RestoreAnswer: Equatable, Sendable {
+    /// For `history`: the room's last offset, its limits (0: none), and a page of its messages.
+    package var top: UInt64 = 0
+    package var retentionCount: UInt64 = 0
+    package var retentionBytes: UInt64 = 0
+    package var publications: [Publication] = []
+    /// For `scheduled`: a page of ids, and where the next one begins.
+    package var scheduledIDs: [[UInt8]] = []
+    package var next: SchedulePlace?
+    /// For `publish` and `order`.
+    package var outcomes: [PublishOutcome] = []
+
+    package init() {}
+
+    package func encoded() -> [UInt8] {
+        var writer = ByteWriter()
+        for number in [top, retentionCount, retentionBytes, next?.due ?? 0, next?.serial ?? 0] {
+            writer.writeVarint(number)
+        }
+        writer.writeVarint(UInt64(publications.count))
+        for publication in publications {
+            writer.writeVarint(publication.offset)
+            writer.writeVarint(publication.timestamp)
+            writer.writeBytes(publication.body)
+        }
+        writer.writeVarint(UInt64(scheduledIDs.count))
+        for id in scheduledIDs { writer.writeBytes(id) }
+        for outcome in outcomes { outcome.encode(into: &writer) }
+        return writer.bytes
+    }
+
+    package init(decoding bytes: [UInt8]) throws(DecodeError) {
+        self = try bytes.decoded { (reader) throws(DecodeError) in
+            var answer = RestoreAnswer()
+            answer.top = try reader.readVarint()
+            (answer.retentionCount, answer.retentionBytes) = (try reader.readVarint(), try reader.readVarint())
+            let next = SchedulePlace(due: try reader.readVarint(), serial: try reader.readVarint())
+            if next != SchedulePlace() { answer.next = next }
+            for _ in 0..<(try reader.readCount(limit: reader.remaining, "messages")) {
+                let (offset, time) = (try reader.readVarint(), try reader.readVarint())
+                let body = try reader.readBytes(limit: reader.remaining, "message")
+                answer.publications.append(Publication(offset: offset, timestamp: time, body: body[...]))
+            }
+            for _ in 0..<(try reader.readCount(limit: reader.remaining, "ids")) {
+                answer.scheduledIDs.append(try reader.readBytes(limit: ScheduledMessage.idLimit, "schedule id"))
+            }
+            while !reader.isAtEnd { answer.outcomes.append(try PublishOutcome(from: &reader)) }
+            return answer
+        }
+    }
+}

@@ -1,0 +1,83 @@
+import Primitives
+
+/// The kinds of state that a cluster keeps for its clients. Snapshots of rooms and their digests, drills, reports and
+/// `restore --rooms` switch over this list, so the compiler names every place that a new kind concerns.
+///
+/// Snapshots have the kinds in this order. The raw values are members of the JSON report of a restore.
+package enum StateKind: String, CaseIterable, Sendable {
+    case rooms
+    case messages
+    /// Idempotent producers, idempotency keys, and whatever else recognizes a repeated publish.
+    case deduplication = "deduplication_records"
+    case cursors
+    case scheduled = "scheduled_messages"
+    case tableKeys = "table_keys"
+    case keys
+    /// Libraries of Redis functions.
+    case functions = "function_libraries"
+    /// Of Redis clients.
+    case users
+    /// Users whose tokens are revoked.
+    case revocations
+
+    /// The plural, for people.
+    package var title: String { rawValue.split(separator: "_").joined(separator: " ") }
+}
+
+/// How much there is of one kind of state, with a checksum that does not depend on the order.
+package struct StateTally: Equatable, Sendable {
+    package var count: UInt64
+    package var checksum: UInt64
+
+    package init(count: UInt64 = 0, checksum: UInt64 = 0) {
+        self.count = count
+        self.checksum = checksum
+    }
+
+    /// Adds `count` items, which `describe` encodes.
+    package mutating func add(_ count: Int, _ describe: (inout ByteWriter) -> Void) {
+        guard count > 0 else { return }
+        var writer = ByteWriter()
+        describe(&writer)
+        self.count += UInt64(count)
+        checksum &+= SplitMix64.mix(UInt64(CRC32C.checksum(writer.bytes)))
+    }
+}
+
+extension StateTally {
+    /// Adds what a partition of rooms has of one kind. Epochs are left out, because a restore renews them.
+    package mutating func add(_ kind: StateKind, of state: PartitionState) {
+        func eachRoom(
+            _ count: (PartitionState.Room) -> Int,
+            _ describe: (PartitionState.Room, inout ByteWriter) -> Void
+        ) {
+            for room in state.rooms where room.epoch != 0 {
+                add(count(room)) { writer in
+                    writer.writeBytes(room.name.bytes)
+                    describe(room, &writer)
+                }
+            }
+        }
+        switch kind {
+        case .rooms: eachRoom({ _ in 1 }) { $1.writeVarint($0.next) }
+        case .messages:
+            eachRoom({ Int($0.next - $0.first) }) { room, writer in
+                for number in [room.first, room.bytes, room.lastTime] + room.marks.map(\.index) {
+                    writer.writeVarint(number)
+                }
+            }
+        case .deduplication: eachRoom(\.producers.count) { $0.producers.encode(into: &$1, withUsers: true) }
+        case .cursors:
+            eachRoom(\.cursors.count) { room, writer in
+                for cursor in room.cursors.rows {
+                    writer.writeBytes(cursor.consumer)
+                    writer.writeVarint(cursor.offset)
+                    cursor.details.encode(into: &writer)
+                }
+            }
+        case .scheduled: add(state.schedule.count) { state.schedule.encode(into: &$0, withUsers: true) }
+        case .tableKeys: add(state.tables.all.reduce(0) { $0 + $1.table.count }) { state.encodeTables(into: &$0) }
+        case .keys, .functions, .users, .revocations: break
+        }
+    }
+}

@@ -1,0 +1,302 @@
+import ClusterConfiguration
+import EventLoops
+import Node
+import Primitives
+import Rooms
+
+/// Gives one room of the running cluster what the backup has of it and the room lacks.
+struct RoomRestore: Sendable {
+    struct Outcome: Sendable {
+        var rooms = 0
+        var keyedRooms = 0
+        /// A keyed room that only nodes or connections write to.
+        var leftOut: RoomName?
+        var messages = RestoreCounts()
+        /// Messages whose own time to live is over.
+        var expired = 0
+        var scheduled = RestoreCounts()
+        var tableKeys = RestoreCounts()
+
+        mutating func add(_ other: Outcome) {
+            rooms += other.rooms
+            keyedRooms += other.keyedRooms
+            leftOut = leftOut ?? other.leftOut
+            expired += other.expired
+            messages.add(other.messages)
+            scheduled.add(other.scheduled)
+            tableKeys.add(other.tableKeys)
+        }
+    }
+
+    /// What is the same for all rooms.
+    struct Job: Sendable {
+        var configuration: ClusterConfiguration
+        var target: any RoomTarget
+        /// The id of the backup.
+        var backup: UInt64
+        /// Keys of tables that are there are overwritten.
+        var replaces: Bool
+    }
+
+    private static let together = 16
+    private static let batchBytes = 256 << 10
+
+    private let job: Job
+    private let room: RoomName
+    private let state: PartitionState
+    private let table: KeyedTable
+    private let logs: RestoredLogs
+    private let began = WallClock.now()
+    private var outcome = Outcome()
+
+    /// Restores the rooms whose names match `pattern`.
+    static func run(_ job: Job, _ pattern: Glob, from restore: NodeRestore) async throws -> Outcome {
+        var outcome = Outcome()
+        try await restore.forEachPartitionOfRooms { state, logs in
+            var state = state
+            let names = Set(state.roomNames + state.scheduledRooms).filter {
+                pattern.matches(ChannelNames.unmarked($0))
+            }
+            try await withThrowingTaskGroup(of: Outcome.self) { group in
+                for (number, room) in names.enumerated() {
+                    if number >= together, let done = try await group.next() { outcome.add(done) }
+                    let one = RoomRestore(job, room, &state, logs)
+                    group.addTask {
+                        var one = one
+                        return try await one.run()
+                    }
+                }
+                for try await done in group { outcome.add(done) }
+            }
+        }
+        return outcome
+    }
+
+    private init(_ job: Job, _ room: RoomName, _ state: inout PartitionState, _ logs: RestoredLogs) {
+        table = state.table(of: room)
+        (self.job, self.room, self.state, self.logs) = (job, room, state, logs)
+    }
+
+    private mutating func run() async throws -> Outcome {
+        let isKeyed = job.configuration.isKeyed("\(room)")
+        guard !isKeyed || job.configuration.restoresTable(of: "\(room)") else { return Outcome(leftOut: room) }
+        // Before the history is read, or a message that is published in between would be in neither.
+        let scheduled = try await missingScheduled()
+        for kind in StateKind.allCases {
+            switch kind {
+            case .rooms: if isKeyed { outcome.keyedRooms += 1 } else { outcome.rooms += 1 }
+            // The history of a keyed room only has the latest changes, which would undo newer ones.
+            case .messages: if !isKeyed { try await restoreMessages(overdue: scheduled.filter { $0.due <= began }) }
+            case .scheduled: try await restoreScheduled(scheduled.filter { $0.due > began })
+            case .tableKeys: try await restoreTable(isKeyed: isKeyed)
+            // They refer to offsets, and restored messages get new ones.
+            case .cursors, .deduplication: break
+            case .keys, .functions, .users, .revocations: break
+            }
+        }
+        return outcome
+    }
+
+    // MARK: Messages
+
+    /// - Parameter overdue: scheduled messages whose time has come since the backup. The room may have published them.
+    private mutating func restoreMessages(overdue: [ScheduledMessage]) async throws {
+        var missing = MissingMessages()
+        var (offset, count) = (UInt64(1), 0)
+        while let page = try savedPage(from: &offset, overdue) {
+            for var publication in page {
+                if publication.isStale(at: began) {
+                    outcome.expired += 1
+                } else if let message = job.target.carried(try MessageBody(decoding: publication.body)) {
+                    publication.body = message.encoded()[...]
+                    missing.noteSaved(publication)
+                    count += 1
+                } else {
+                    outcome.messages.noteFailure("\(room): it has binary messages: \(ClientRooms.advice)")
+                }
+            }
+        }
+        guard count > 0 else { return }
+        do {
+            let head = try await readHistory(into: &missing)
+            let selected = missing.select(retentionCount: head.retentionCount, retentionBytes: head.retentionBytes)
+            outcome.messages.kept = selected.present
+            try await publish(selected.offsets, overdue, behind: head.top)
+            guard selected.excess == 0 else {
+                throw RoomRefusal(
+                    description: "they would push newer messages out: raise its retention_count or retention_bytes"
+                )
+            }
+        } catch let refusal as RoomRefusal {
+            outcome.messages.noteFailure("\(room): \(refusal)", count: count - outcome.messages.done)
+        }
+    }
+
+    /// Returns the next messages of the backup, and after them the overdue ones. Nil at the end.
+    private func savedPage(from offset: inout UInt64, _ overdue: [ScheduledMessage]) throws -> [Publication]? {
+        let end = state.head(of: room).next
+        var page = try logs.messages(of: room, in: state, from: offset)
+        if page.isEmpty, offset <= end {
+            page = zip(end..., overdue).map { Publication(offset: $0, timestamp: $1.due, body: $1.body[...]) }
+        }
+        guard let last = page.last else { return nil }
+        offset = last.offset + 1
+        return page
+    }
+
+    /// Reads up to where the running room ends now, and returns its first page.
+    private func readHistory(into missing: inout MissingMessages) async throws -> RestoreAnswer {
+        let first = try await job.target.call(.history(room, after: 0, limit: .max))
+        var page = first.publications
+        while let last = page.last {
+            for publication in page { missing.notePresent(publication) }
+            guard last.offset < first.top else { break }
+            page = try await job.target.call(.history(room, after: last.offset, limit: .max)).publications
+        }
+        return first
+    }
+
+    /// Publishes as an idempotent producer, so that repeated calls neither duplicate nor reorder anything. Its epoch is
+    /// the end of the room, with which a later run fences an earlier one.
+    private mutating func publish(_ offsets: Set<UInt64>, _ overdue: [ScheduledMessage], behind top: UInt64)
+        async throws
+    {
+        var stamp = ProducerStamp(
+            id: Array("restore-\(String(job.backup, radix: 16))".utf8)[...],
+            epoch: top + 1,
+            sequence: 0
+        )
+        var offset: UInt64 = 1
+        while stamp.sequence < offsets.count, let page = try savedPage(from: &offset, overdue) {
+            var commands: [Rooms.PublishCommand] = []
+            for publication in page where offsets.contains(publication.offset) {
+                guard var message = job.target.carried(try MessageBody(decoding: publication.body)) else { continue }
+                let age = max(began, publication.timestamp) - publication.timestamp
+                if message.timeToLive > 0 { message.timeToLive -= min(age, message.timeToLive - 1) }
+                commands.append(Rooms.PublishCommand(room: room, producer: stamp, body: message.encoded()[...]))
+                stamp.sequence += 1
+            }
+            try await write(commands, size: \.body.count, as: RestoreCall.publish, counting: \.messages)
+        }
+    }
+
+    // MARK: Scheduled messages
+
+    private mutating func missingScheduled() async throws -> [ScheduledMessage] {
+        var saved: [ScheduledMessage] = []
+        var next: SchedulePlace? = SchedulePlace()
+        while let place = next {
+            let page = state.scheduled(in: room, after: place, limit: SchedulePage.limitMax)
+            saved += page.messages
+            next = page.next
+        }
+        var present: Set<[UInt8]> = []
+        next = saved.isEmpty ? nil : SchedulePlace()
+        while let place = next {
+            let page = try await job.target.call(.scheduled(room, after: place))
+            present.formUnion(page.scheduledIDs)
+            next = page.next
+        }
+        outcome.scheduled.kept = saved.count { present.contains($0.id) }
+        return saved.filter { !present.contains($0.id) }
+    }
+
+    private mutating func restoreScheduled(_ messages: [ScheduledMessage]) async throws {
+        let total = outcome.scheduled.done + messages.count
+        // A room ignores a recent request that is repeated exactly, even if its message was cancelled. So each run asks
+        // for another minimum delay, which ends before the message is due.
+        let salt = UInt64.random(in: 0 ... .max)
+        do {
+            try await write(
+                messages,
+                size: \.body.count,
+                as: { [room] batch in
+                    let now = WallClock.now()
+                    return .order(
+                        batch.map { .schedule(room, $0, delay: 1 + salt % (1 + (max($0.due, now) - now) / 16)) }
+                    )
+                },
+                counting: \.scheduled
+            )
+        } catch let refusal as RoomRefusal {
+            outcome.scheduled.noteFailure("\(room): \(refusal)", count: total - outcome.scheduled.done)
+        }
+    }
+
+    // MARK: Tables
+
+    private mutating func restoreTable(isKeyed: Bool) async throws {
+        guard table.count > 0 else { return }
+        guard isKeyed else {
+            return outcome.tableKeys.noteFailure("\(room): its namespace needs keyed = true", count: table.count)
+        }
+        guard job.target is AdminRooms else {
+            outcome.tableKeys = try await TableRestore(target: job.configuration, replaces: job.replaces).run(
+                table,
+                of: room
+            )
+            return
+        }
+        let keysMax = job.configuration.namespace(for: "\(room)".utf8).maxKeys
+        var next: [UInt8]? = []
+        do {
+            while let after = next {
+                let now = WallClock.now()
+                let page = table.page(
+                    after: after[...],
+                    limit: RestoreCall.commandLimit,
+                    bytes: RoomRestore.batchBytes,
+                    at: now
+                )
+                let commands = page.publications.map { row in
+                    let key = MessageBody.key(of: row.body) ?? []
+                    let rest = table.deadline(of: key).map { max($0, now + 1) - now } ?? 0
+                    let terms = TableTerms(
+                        job.replaces ? [] : [.absent(Array(key))],
+                        timeToLive: rest,
+                        keysMax: keysMax
+                    )
+                    return Rooms.PublishCommand(room: room, body: row.body, terms: terms)
+                }
+                try await write(commands, size: \.body.count, as: RestoreCall.publish, counting: \.tableKeys)
+                next = page.next
+            }
+        } catch let refusal as RoomRefusal {
+            outcome.tableKeys.noteFailure("\(room): \(refusal)", count: table.count - outcome.tableKeys.done)
+        }
+    }
+
+    // MARK: Writing
+
+    /// Sends items in batches. Throws `RoomRefusal` after a batch of which the room has refused one.
+    private mutating func write<Item>(
+        _ items: [Item],
+        size: (Item) -> Int,
+        as call: ([Item]) -> RestoreCall,
+        counting counts: WritableKeyPath<Outcome, RestoreCounts>
+    ) async throws {
+        var rest = items[...]
+        while !rest.isEmpty {
+            var bytes = 0
+            let batch = rest.prefix(RestoreCall.commandLimit).prefix { item in
+                defer { bytes += size(item) }
+                return bytes == 0 || bytes + size(item) <= RoomRestore.batchBytes
+            }
+            rest = rest.dropFirst(batch.count)
+            var reasons: [String] = []
+            for result in try await job.target.call(call(Array(batch))).outcomes {
+                switch result {
+                // The room has published the scheduled message, and knows its idempotency key.
+                case .duplicate where counts == \.scheduled, .unmet: outcome[keyPath: counts].kept += 1
+                case .appended, .duplicate, .duplicateUnknownOffset, .scheduled: outcome[keyPath: counts].copied += 1
+                case .fenced: reasons.append("another restore is writing to it")
+                case .limitReached: reasons.append("its partition has too many rooms, or the room too many producers")
+                case .scheduleFull: reasons.append("its partition has too many scheduled messages")
+                case .tableFull: reasons.append("its table is full: see max_keys")
+                default: reasons.append("it has changed meanwhile: run the command again")
+                }
+            }
+            if let reason = reasons.first { throw RoomRefusal(description: reason) }
+        }
+    }
+}

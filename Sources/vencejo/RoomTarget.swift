@@ -1,0 +1,158 @@
+import Admin
+import ClientProtocol
+import ClusterConfiguration
+import EventLoops
+import Primitives
+import Rooms
+import VencejoClient
+
+/// The rooms of a running cluster, as a restore reads and writes them.
+protocol RoomTarget: Sendable {
+    /// Throws `RoomRefusal` if only this room is concerned.
+    func call(_ call: RestoreCall) async throws -> RestoreAnswer
+    /// What arrives of a message that is sent this way. Nil if it cannot be sent.
+    func carried(_ message: MessageBody) -> MessageBody?
+}
+
+/// A room does not take what a restore has for it.
+struct RoomRefusal: Error, CustomStringConvertible { let description: String }
+
+/// Reaches rooms through admin ports, which take every name and message unchanged.
+struct AdminRooms: RoomTarget {
+    private let clients: [AdminClient]
+    /// For so long, a call is repeated that no node can carry out at the moment.
+    private var patience = Interval.seconds(60)
+
+    init(_ clients: [AdminClient]) { self.clients = clients }
+
+    /// Throws if no node of the cluster takes such calls from here.
+    init(_ configuration: ClusterConfiguration) async throws {
+        let cluster = await ClusterAdmin.open(configuration)
+        var failure: (any Error)?
+        var usable: [AdminClient] = []
+        for door in cluster.doors where door.report.clusterID == cluster.doors[0].report.clusterID {
+            var probe = AdminRooms([door.client])
+            probe.patience = .seconds(usable.isEmpty ? 10 : 0)
+            do {
+                _ = try await probe.call(.publish([]))
+                usable.append(door.client)
+            } catch {
+                failure = BackupFailure("\(door.name): \(error)")
+            }
+        }
+        if let failure, usable.isEmpty { throw failure }
+        guard !usable.isEmpty else { throw await BackupNodes.silence(of: cluster) }
+        clients = usable
+    }
+
+    func carried(_ message: MessageBody) -> MessageBody? { message }
+
+    func call(_ call: RestoreCall) async throws -> RestoreAnswer {
+        let (body, deadline) = (call.encoded(), MonotonicClock.now() + patience)
+        var reason = ""
+        repeat {
+            for client in clients {
+                let response: HTTPExchange.Response
+                do {
+                    response = try await client.send("POST", AdminDispatcher.rooms, json: body, timeout: .seconds(30))
+                } catch {
+                    reason = "\(client): \(AdminClient.explain(error))"
+                    continue
+                }
+                if response.status == 200 { return try RestoreAnswer(decoding: response.body) }
+                reason = AdminRefusal(json: response.body)?.error ?? "status \(response.status)"
+                switch response.status {
+                case 503: continue
+                case 409: throw RoomRefusal(description: reason)
+                case 400, 404: throw BackupFailure("its program is too old for this request")
+                default: throw BackupFailure(reason)
+                }
+            }
+            try await Task.sleep(for: .milliseconds(200))
+        } while MonotonicClock.now() < deadline
+        throw BackupFailure(reason)
+    }
+}
+
+/// Reaches rooms as a client, where no admin port can be used. It only carries payloads that are JSON or text.
+struct ClientRooms: RoomTarget {
+    static let advice = "this needs an admin port, and admin.password"
+    /// For so long, a request is repeated that meets a rate limit or finds no majority.
+    private static let patience = Interval.seconds(60)
+
+    /// A failure only counts when a room needs the connection: keyed rooms use the HTTP API.
+    private let connection: Task<VencejoClient, any Error>
+    private var client: VencejoClient { get async throws { try await connection.value } }
+
+    init(_ urls: [String], _ settings: ClientSettings) {
+        connection = Task { try await VencejoClient.connect(urls, settings: settings) }
+    }
+
+    func carried(_ message: MessageBody) -> MessageBody? {
+        var json = Array(message.payload)
+        if !message.isJSON, !json.withUnsafeBytes({ (try? JSONScanner.validate($0)) != nil }) {
+            guard String(validating: json, as: UTF8.self) != nil else { return nil }
+            json = []
+            JSONWriter.append(text: message.payload, to: &json)
+        }
+        return MessageBody(payload: json[...], timeToLive: message.timeToLive)
+    }
+
+    func call(_ call: RestoreCall) async throws -> RestoreAnswer {
+        var answer = RestoreAnswer()
+        switch call {
+        case .history(let room, let after, _):
+            do {
+                let page = try await ask(room) { name in
+                    let epoch = try await client.history(name, limit: 0).top.epoch
+                    return try await client.history(name, since: RoomPosition(epoch: epoch, offset: after))
+                }
+                answer.top = page.top.offset
+                answer.publications = page.messages.map {
+                    Publication(
+                        offset: $0.offset,
+                        timestamp: $0.time,
+                        body: MessageBody(payload: $0.data[...]).encoded()[...]
+                    )
+                }
+            } catch let refusal as RoomRefusal {
+                Output.error("vencejo: warning: \(room) cannot be read (\(refusal)), so it may get messages twice")
+            }
+        case .scheduled: break
+        case .order: throw RoomRefusal(description: "it has scheduled messages: \(ClientRooms.advice)")
+        case .publish(let commands):
+            for command in commands {
+                let message = try MessageBody(decoding: command.body)
+                let key = command.producer.map {
+                    "\(String(decoding: $0.id, as: UTF8.self))-\($0.epoch)-\($0.sequence)"
+                }
+                let receipt = try await ask(command.room) {
+                    try await client.publish(
+                        $0,
+                        Array(message.payload),
+                        idempotencyKey: key ?? "",
+                        timeToLiveMilliseconds: message.timeToLive
+                    )
+                }
+                answer.outcomes.append(.appended(Position(epoch: 0, offset: receipt.position?.offset ?? 0)))
+            }
+        }
+        return answer
+    }
+
+    private func ask<Value>(_ room: RoomName, _ request: (String) async throws -> Value) async throws -> Value {
+        guard let name = String(validating: room.bytes, as: UTF8.self) else {
+            throw RoomRefusal(description: "its name is no text: \(ClientRooms.advice)")
+        }
+        let deadline = MonotonicClock.now() + ClientRooms.patience
+        while true {
+            do {
+                return try await request(name)
+            } catch ClientFailure.server(_, let message, let isTemporary) {
+                guard isTemporary else { throw RoomRefusal(description: message) }
+                guard MonotonicClock.now() < deadline else { throw BackupFailure("\(room): \(message)") }
+                try await Task.sleep(for: .milliseconds(100))
+            }
+        }
+    }
+}
