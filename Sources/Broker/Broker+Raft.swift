@@ -161,6 +161,7 @@ extension Broker {
         replica.sender.tick()
         replica.receiver.tick()
         guard let owner = replica.owner else { return }
+        replica.watchReplay()
         if replica.awaitsTimeIn == replica.raft.term, replica.raft.role == .leader, knowsTime(for: owner) {
             beginServing(replica, owner)
         }
@@ -180,7 +181,7 @@ extension Broker {
         let keys = replica.keyOwner
         var count = 0
         for entry in entries {
-            if let keys, keys.mustWait(entry) { break }
+            if let keys, !keys.admit(entry) { break }
             do throws(DecodeError) {
                 try apply(entry, to: replica)
             } catch {
@@ -223,7 +224,6 @@ extension Broker {
             }
         }
         keys.serveQuickReads()
-        if case .read = command.work {} else { keys.beginSlowRead() }
         var entries: [Entry] = []
         swap(&entries, &keys.slow.entries)
         if !replica.isFaulty { apply(entries, to: replica) }

@@ -294,6 +294,7 @@ package final class Broker: PeerMessageRouter {
         let list = ownedPartitions
         if !list.isEmpty { outbox.peers.append(Envelope(node, .owners(list))) }
         copies.tellAll(node)
+        for replica in context.replicas.all where replica.replay.isReplaying { replica.tellReplay() }
         campaignWhereNobodyLeads()
     }
 
@@ -360,16 +361,18 @@ package final class Broker: PeerMessageRouter {
     // MARK: Campaigns
 
     /// Schedules a campaign after `spacing` times this node's rank: its place among the group's live voters in
-    /// placement order, where the preferred owner is first.
+    /// placement order, where the preferred owner is first. Replicas that are replaying come last.
     private func scheduleCampaign(_ replica: Replica, without dead: NodeID?, spacing: Interval) {
         guard replica.raft.membership.isVoter(settings.node), !replica.isFaulty, leaderships.mayLead else { return }
         var order = replica.raft.membership.voters
         if let partition = replica.group.partition, let table = placement {
             order = table.replicas[Int(partition.rawValue)]
         }
-        var rank: UInt64 = 0
+        // The others first get the time to repeat their campaigns.
+        var rank = replica.replay.isReplaying ? UInt64(order.count) + 6 : 0
         for node in order {
             if node == settings.node { break }
+            if !replica.replay.isReplaying, replica.isReplaying(at: node) { continue }
             if node != dead, peers.contains(where: { $0.id == node && $0.isUp && !$0.isSuspected }) { rank += 1 }
         }
         replica.campaignAt = now + spacing * rank
@@ -440,6 +443,7 @@ package final class Broker: PeerMessageRouter {
         case .snapshotProgress(let group, let index, let received):
             context.replicas[group]?.sender.noteProgress(of: node, index: index, received: received)
         case .snapshotRequest(let group): receiveSnapshotRequest(group, from: node)
+        case .replaying(let group, let isOn): context.replicas[group]?.replay.hear(node, isReplaying: isOn, at: now)
         case .retireRequest(let group):
             if let replica = context.replicas[group] { memberships.receiveRetireRequest(replica, from: node) }
         case .retire(let group, let epoch, let term):
@@ -560,6 +564,10 @@ package final class Broker: PeerMessageRouter {
         hub.beginTurn()
         while true {
             while let message = context.loopback.popFirst() { handle(message) }
+            if let request = hub.ownPublishes.popLast() {
+                keyOwner(KeyPublisher.partition(ofRequest: request))?.published(request)
+                continue
+            }
             // Clients that subscribe to one pattern after the other would otherwise wait for a tick each time.
             hub.tellPatterns()
             if !hub.requests.isEmpty {

@@ -46,7 +46,9 @@ final class CopyCount {
     /// Counts the copies of the group. Returns true if the other nodes do not know the number yet.
     private func recount(_ replica: Replica) -> Bool {
         guard leads(replica) else { return false }
-        let copies = replica.raft.upToDateVoters(within: context.settings.catchUpEntries, isInReach: context.isHeard)
+        let copies = replica.raft.upToDateVoters(within: context.settings.catchUpEntries) {
+            context.isHeard($0) && !replica.isReplaying(at: $0)
+        }
         // A joint membership still needs the old voters.
         let missing = max(replica.raft.membership.isJoint ? 1 : 0, wanted(of: replica.group) - copies)
         let row = MissingCopies(group: replica.group, term: replica.raft.term, count: missing)

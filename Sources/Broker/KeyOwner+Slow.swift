@@ -12,10 +12,37 @@ struct SlowLane {
     /// Slow reads that may be answered.
     var reads: Deque<KeyOwner.Read> = []
 
+    /// When `running` began.
+    var began = Instant.zero
+    /// The last entry that this owner has proposed, and whether it is slow.
+    private var proposed: (index: LogIndex, isSlow: Bool) = (0, false)
+    /// A slow read has had its turn, so the writes that have waited for it go before the next one.
+    private var isTurnOfWrites = false
+
     var isBusy: Bool { running != nil }
+
+    /// An entry gets its time when it is proposed, and times to live count from there. So it is only proposed when no
+    /// slow command will run before it.
+    func holdsBackWrites(applied: LogIndex) -> Bool {
+        isBusy || proposed.isSlow && applied < proposed.index || !reads.isEmpty && !isTurnOfWrites
+    }
+
+    mutating func noteProposed(_ index: LogIndex, isSlow: Bool, isLast: Bool) {
+        proposed = (index, isSlow)
+        if isSlow || isLast { isTurnOfWrites = false }
+    }
+
+    /// Returns the next slow read if it would delay no entry that has its time already.
+    mutating func takeRead(applied: LogIndex, areWritesWaiting: Bool) -> KeyOwner.Read? {
+        guard !isBusy, applied >= proposed.index, !(isTurnOfWrites && areWritesWaiting), let read = reads.popFirst()
+        else { return nil }
+        isTurnOfWrites = true
+        return read
+    }
 
     /// A relay does not say when it gives a read up, so each gets a deadline here.
     mutating func add(_ read: KeyOwner.Read, until deadline: Instant) {
+        guard !contains(read) else { return }
         var read = read
         read.deadline = min(read.deadline, deadline)
         reads.append(read)
@@ -42,6 +69,7 @@ struct SlowLane {
     mutating func endOwnership() -> [KeyOwner.Read] {
         var open = Array(reads)
         reads = []
+        proposed = (0, false)
         switch running?.work {
         case .read(let read, _):
             if !isOutdated { open.append(read) }
@@ -62,30 +90,29 @@ struct SlowLane {
 /// Slow commands run on another thread, one at a time. See `SlowCommand`.
 extension KeyOwner {
     /// Only while no slow command runs, because scripts are judged by the interpreter that it may be using.
-    func isSlow(unit: ArraySlice<UInt8>) -> Bool {
+    func effort(ofUnit unit: ArraySlice<UInt8>) -> Int {
         let limit = context.settings.slowElements
-        return unit.withUnsafeBytes { unit in withKeys { $0.isSlow(unit: unit, limit: limit) } }
+        return unit.withUnsafeBytes { unit in withKeys { $0.effort(ofUnit: unit, limit: limit) } }
     }
 
-    /// True if the committed entry cannot be applied within this turn.
-    func mustWait(_ entry: Entry) -> Bool {
-        let limit = context.settings.slowElements
-        return slow.isBusy || entry.kind == .command && withState { $0.isSlow(entry: entry.data, limit: limit) }
-    }
+    func isSlow(unit: ArraySlice<UInt8>) -> Bool { effort(ofUnit: unit) >= context.settings.slowElements }
 
     func begin(slow work: SlowCommand.Work) {
         assert(!slow.isBusy, "one slow command at a time")
         var keys = state
         if case .committed = work {} else { keys = withKeys { $0 } }
         let command = SlowCommand(work, of: replica.group, on: keys)
-        (slow.running, slow.isOutdated) = (command, false)
+        (slow.running, slow.isOutdated, slow.began) = (command, false, now)
         context.counters.slowCommands += 1
         context.outbox.storage.append(.runSlowCommand(command))
     }
 
     func beginSlowRead() {
-        guard !slow.isBusy, let read = slow.reads.popFirst() else { return }
-        begin(slow: .read(read, at: time))
+        guard !slow.reads.isEmpty else { return }
+        let (applied, areWritesWaiting) = (withKeys { $0.applied }, hasBatch || hasQueued)
+        while let read = slow.takeRead(applied: applied, areWritesWaiting: areWritesWaiting) {
+            if let time = admit(read) { begin(slow: .read(read, at: time)) }
+        }
     }
 
     /// Continues from the state that the command has left. Returns false if that is of no use any more.

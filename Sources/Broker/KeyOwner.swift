@@ -1,11 +1,9 @@
-import ClientProtocol
 import DequeModule
 import Hubs
 import Keys
 import PeerProtocol
 import Primitives
 import Raft
-import Rooms
 
 /// The owner of a partition of keys. It puts units of commands into the log and answers them when they are applied. It
 /// answers read-only units while it has a lease, or once a majority has confirmed that it still leads.
@@ -23,12 +21,16 @@ final class KeyOwner: Owner {
         var deadline = Instant.distantFuture
         var relay: RelayID
         var unit: ArraySlice<UInt8>
+        /// The time that the log has to reach first. See `ReadClock`.
+        var awaitedTime: Timestamp?
     }
 
     /// The keys of the partition.
     var state: KeyPartition
     private var batch: KeyBatchWriter?
     private var reads = ConfirmedReads<Read>()
+    private var readClock = ReadClock()
+    private var publisher: KeyPublisher
     private var longReplies = LongReplies()
     /// Empty between reads. Keeps its memory.
     private var probes = KeyProbes()
@@ -41,6 +43,11 @@ final class KeyOwner: Owner {
     /// The last entry that is written here.
     private var written: LogIndex = 0
     var slow = SlowLane()
+    /// The estimated effort of the entry that was proposed last. It has an index if it was made for the very state that
+    /// the entry will be applied to.
+    private var estimate: (index: LogIndex?, effort: Int) = (nil, 0)
+    /// A script has been slow on the event loop in this turn, whose time is therefore out of date.
+    private var staleTurn: Instant?
     /// This ownership answers writes before a majority has them.
     private var answersAhead = false
     /// When to look next for a node that can take the keys over, because the agreed `keys.ack` has changed.
@@ -59,6 +66,7 @@ final class KeyOwner: Owner {
 
     init(_ replica: Replica, _ state: KeyPartition, _ context: ShardContext) {
         self.state = state
+        publisher = KeyPublisher(replica.group.partition!, context)
         super.init(replica, context)
     }
 
@@ -110,7 +118,10 @@ final class KeyOwner: Owner {
         for node in trackers { context.send(.keysChanged(doubt), to: node) }
         trackers = []
         state.gathersChanges = false
-        let waiting = reads.all + early.reads + slow.endOwnership()
+        let waiting = reads.all + early.reads + readClock.waiting + slow.endOwnership()
+        readClock = ReadClock()
+        estimate = (nil, 0)
+        publisher.dropAll()
         reads = ConfirmedReads()
         early = EarlyUnits()
         // A relay repeats its request by itself. A hub's read is only known here, so it is passed on.
@@ -135,9 +146,8 @@ final class KeyOwner: Owner {
         return batch.flatMap { $0.isEmpty ? nil : $0.bytes }
     }
 
-    /// Adds commands to the entry that this turn proposes, which also gets the current time and a random seed.
+    /// Adds commands to the entry that this turn proposes. It gets its time in `finish`.
     func gather(_ add: (inout KeyBatchWriter) -> Void) {
-        closeOldBatch()
         if batch == nil { batch = newBatch(withKeys { $0.takeUses() }) }
         add(&batch!)
         if batch!.byteCount >= context.settings.batchBytes, let entry = takeBatch() { enqueue(entry) }
@@ -160,7 +170,21 @@ final class KeyOwner: Owner {
 
     override var entriesUnderWay: UInt64 { ahead == nil ? super.entriesUnderWay : UInt64(unwritten.count) }
 
+    override var isPaused: Bool { staleTurn == now || slow.holdsBackWrites(applied: withState { $0.applied }) }
+
+    override func finish(_ entry: inout [UInt8]) -> [UInt8]? {
+        guard isServing else { return nil }
+        KeyBatchWriter.setTime(timeOfEntry(), of: &entry)
+        let limit = context.settings.slowElements
+        let (length, effort) = withKeys { [entry] in $0.firstPart(ofEntry: entry, limit: limit) }
+        estimate = (nil, effort)
+        return length < entry.count ? KeyBatchWriter.split(&entry, at: length, chance: context.random.next()) : nil
+    }
+
     override func proposed(_ index: LogIndex, _ data: [UInt8]) {
+        guard isServing else { return }
+        if withKeys({ $0.applied }) + 1 == index { estimate.index = index }
+        slow.noteProposed(index, isSlow: estimate.effort >= context.settings.slowElements, isLast: !hasQueued)
         if ahead != nil { unwritten.append((index, data)) }
     }
 
@@ -189,9 +213,14 @@ final class KeyOwner: Owner {
     /// it, if anything is under way that this unit would have to wait for or could share a write with.
     func writeAlone(_ unit: [UInt8], from relay: KeyRelay, to log: any DirectLog) -> KeyOutcome? {
         guard batch == nil, !hasQueued, ahead == nil, trackers.isEmpty, !replica.isDirty, context.hold == nil,
-            hasAgreedLevel, let sequence = relay.nextIfEmpty, withState({ $0.remembersRelays }), !slow.isBusy,
-            !isSlow(unit: unit[...])
+            hasAgreedLevel, let sequence = relay.nextIfEmpty, withState({ $0.remembersRelays }), !isPaused
         else { return nil }
+        let effort = effort(ofUnit: unit[...])
+        // The reply to a script may have to wait for rooms on other shards or nodes.
+        let hasAllRooms = context.settings.shards == 1 && context.peers.isEmpty
+        guard effort < context.settings.slowElements, hasAllRooms || !unit.withUnsafeBytes(KeyUnit.mayRunScript) else {
+            return nil
+        }
         let uses = withKeys { $0.takeUses() }
         var batch = newBatch(uses)
         batch.unit(relay: relay.id, sequence: sequence, acknowledgedBelow: sequence, unit[...])
@@ -205,6 +234,7 @@ final class KeyOwner: Owner {
         context.busyNames.sample(unit: unit[...], partition)
         context.counters.entriesProposed += 1
         replica.saver.noteApplied(bytes: entry.data.count)
+        replica.saver.noteApplied(effort: effort)
         defer { effects.removeAll(keepingCapacity: true) }
         do throws(DecodeError) {
             try apply(entry)
@@ -220,9 +250,23 @@ final class KeyOwner: Owner {
         return outcome
     }
 
+    /// False if the committed entry cannot be applied within this turn.
+    func admit(_ entry: Entry) -> Bool {
+        guard !slow.isBusy, entry.kind == .command else { return !slow.isBusy }
+        let limit = context.settings.slowElements
+        let effort =
+            estimate.index == entry.index ? estimate.effort : withState { $0.effort(ofEntry: entry.data, limit: limit) }
+        replica.saver.noteApplied(effort: effort)
+        return effort < limit
+    }
+
     /// Applies a committed entry of commands.
     func apply(_ entry: Entry) throws(DecodeError) {
+        let before = withState { $0.scriptEffort }
         try state.apply(index: entry.index, data: entry.data, into: &effects)
+        let effort = withState { $0.scriptEffort } &- before
+        replica.saver.noteApplied(effort: effort)
+        if effort > 10 * SlowCommand.effortPerMillisecond { staleTurn = now }
         freeGarbage(of: &state)
         tellChanges(by: entry.data)
     }
@@ -235,7 +279,8 @@ final class KeyOwner: Owner {
         defer { effects.removeAll(keepingCapacity: true) }
         while let entry = unwritten.first, entry.index <= written, !slow.isBusy {
             unwritten.removeFirst()
-            if withKeys({ $0.isSlow(entry: entry.data, limit: context.settings.slowElements) }) {
+            let limit = context.settings.slowElements
+            if withKeys({ $0.effort(ofEntry: entry.data, limit: limit) }) >= limit {
                 begin(slow: .ahead(index: entry.index, data: entry.data))
                 break
             }
@@ -248,12 +293,14 @@ final class KeyOwner: Owner {
             tellChanges(by: entry.data)
         }
         tell(effects)
+        serveReads([])
     }
 
     /// Answers a slow command whose state was adopted. The broker answers a committed entry, like all others.
     func answer(_ command: SlowCommand) {
         switch command.work {
         case .committed(let entry):
+            replica.saver.noteApplied(effort: Int((now - slow.began).milliseconds) * SlowCommand.effortPerMillisecond)
             freeGarbage(of: &state)
             effects = command.effects
             tellChanges(by: entry.data)
@@ -270,10 +317,18 @@ final class KeyOwner: Owner {
     override var answersEarly: Bool { ahead != nil }
     override func tellEffects() { tell(effects) }
 
-    /// Sends the results of applied entries to the relays. Each relay gets one message, or several if the replies are
-    /// too long for one frame.
     private func tell(_ effects: [KeyPartition.Effect]) {
         isExpiring = false
+        send(publisher.publish(effects))
+    }
+
+    /// The owner of a room has answered the message of a script.
+    func published(_ request: UInt64) { send(publisher.confirm(request)) }
+
+    /// Sends the results of applied entries to the relays. Each relay gets one message, or several if the replies are
+    /// too long for one frame.
+    private func send(_ effects: [KeyPartition.Effect]) {
+        guard !effects.isEmpty else { return }
         // This shard's own relay is called directly.
         let own = context.relays[keys: partition]
         var results: [KeyResults] = []
@@ -310,8 +365,8 @@ final class KeyOwner: Owner {
                 } else {
                     served.append(KeyServed(partition: partition, relay: relay, replies: [row]))
                 }
-            case .notified(let notification): announce(notification)
-            case .published(let publication): publish(publication)
+            case .notified(let notification): publisher.announce(notification)
+            case .published: assertionFailure("the publisher has taken the messages")
             }
         }
         own?.removeDecided()
@@ -349,30 +404,6 @@ final class KeyOwner: Owner {
         Array(repeatElement(Array("-ERR \(text)\r\n".utf8), count: count).joined())
     }
 
-    /// Publishes a key event as a best-effort message to one or two channels. Source:
-    /// https://redis.io/docs/latest/develop/pubsub/keyspace-notifications/
-    private func announce(_ notification: KeyNotification) {
-        for (channel, message) in notification.messages {
-            let name = context.settings.channelNames.room(of: channel)
-            let partition = context.settings.hub.map.partition(of: name)
-            var body = ByteWriter(capacity: message.count + 1)
-            MessageBody(payload: message[...], isJSON: false).encode(into: &body)
-            context.post(
-                .request(.announce(partition, name, body: body.bytes[...])),
-                to: context.settings.hub.map.shard(of: partition)
-            )
-        }
-    }
-
-    /// Publishes the message of a script, as if a client of this node had sent it. Nobody waits for the answer.
-    private func publish(_ publication: KeyPublication) {
-        let isJSON = publication.payload.withUnsafeBytes { PayloadForm.isJSON($0) }
-        let body = MessageBody(payload: publication.payload[...], isJSON: isJSON).encoded()
-        let room = context.settings.channelNames.room(of: publication.channel)
-        guard !context.settings.hub.keyedRooms.contains(room) else { return context.counters.publishesRefused += 1 }
-        context.hub.publish(.nobody, room: room, body: body[...])
-    }
-
     // MARK: Clients that cache keys
 
     /// Notes whether clients of the node cache keys. Each owner is told anew.
@@ -399,8 +430,13 @@ final class KeyOwner: Owner {
     override func housekeep() {
         // If the request to the majority is lost, the heartbeats repeat it.
         for read in reads.removeAll(where: { $0.deadline <= now }) + slow.takeOverdue(at: now) { timeOut(read) }
+        for read in readClock.takeOverdue(at: now) { timeOut(read) }
         longReplies.expire(at: now)
         guard isServing else { return }
+        send(publisher.takeOverdue())
+        // The entry for these reads may have got an earlier time, because the cluster's clock was corrected.
+        if !readClock.waiting.isEmpty { advanceLogTime() }
+        if hasBatch { replica.mark() }
         if withState({ $0.remembersRelays }) { housekeepRelays() }
         let time = time
         if !isExpiring, withKeys({ $0.isDue(time) }) {
@@ -440,9 +476,10 @@ final class KeyOwner: Owner {
     func readAtOnce(_ unit: [UInt8], from relay: RelayID, clock: (any DirectLog)?) -> KeyOutcome? {
         guard !slow.isBusy, hasAgreedLevel, replica.raft.leadsAlone || holdsLease(clock), !isSlow(unit: unit[...])
         else { return nil }
+        let time = time
+        if unit.withUnsafeBytes({ unit in withKeys { readClock.mustWait(unit, at: time, &$0) } }) { return nil }
         meter.count(1, bytes: unit.count)
         context.busyNames.sample(unit: unit[...], partition)
-        let time = time
         return unit.withUnsafeBytes { unit in
             withKeys { keys in
                 // Only a pipeline has several keys whose lookups could overlap.
@@ -465,8 +502,9 @@ final class KeyOwner: Owner {
     /// Answers the read once a majority has confirmed that this replica still leads.
     func take(_ read: Read) {
         if read.unit.first == KeyUnit.Kind.part.rawValue { return reply(part(for: read), to: read.asker) }
-        if slow.isBusy, slow.contains(read) { return }
-        guard reads.count + early.reads.count + slow.reads.count < context.settings.pendingFetches else {
+        if slow.isBusy || !slow.reads.isEmpty, slow.contains(read) { return }
+        let pending = reads.count + early.reads.count + slow.reads.count + readClock.waiting.count
+        guard pending < context.settings.pendingFetches else {
             switch read.asker {
             case .relay(let node, let token): context.send(reply(.busy, token), to: node)
             case .hub(let hub, let token): context.answer(token, .failure(.busy), to: hub)
@@ -507,7 +545,7 @@ final class KeyOwner: Owner {
     override func closeReads() { reads.close() }
 
     override func serveReads(_ answers: [ReadState]) {
-        guard !reads.isEmpty else { return }
+        guard !reads.isEmpty || !slow.reads.isEmpty || !readClock.waiting.isEmpty else { return }
         reads.note(answers)
         guard !slow.isBusy else { return }
         serveQuickReads()
@@ -516,6 +554,7 @@ final class KeyOwner: Owner {
 
     /// Answers the reads that are confirmed, and queues those that are slow.
     func serveQuickReads() {
+        for read in readClock.takeReady(logTime: newestTime) { run(read) }
         // Only the owner answers, and only what it has applied. So reads need not wait for entries that are committed
         // behind a slow one, which may be slow as well.
         let ready = reads.takeReady(applied: .max)
@@ -542,10 +581,25 @@ final class KeyOwner: Owner {
 
     private func answer(_ read: Read, confirmedAt index: LogIndex) {
         if let outcome = answerAsOwner(read, confirmedAt: index) { return reply(outcome, to: read.asker) }
+        run(read)
+    }
+
+    /// Returns the time at which the read runs, or nil if it has to wait for the log.
+    func admit(_ read: Read) -> Timestamp? {
+        let (time, deadline) = (time, now + context.settings.requestTimeout)
+        if let time = withKeys({ readClock.admit(read, at: time, until: deadline, &$0) }) { return time }
+        advanceLogTime()
+        return nil
+    }
+
+    /// Any entry that is not proposed yet will do.
+    private func advanceLogTime() { if !hasBatch, !hasQueued { gather { $0.expire() } } }
+
+    private func run(_ read: Read) {
         guard !isSlow(unit: read.unit) else { return slow.add(read, until: now + context.settings.requestTimeout) }
+        guard let time = admit(read) else { return }
         // This node can decode what its own shim has encoded. A peer of another version may send a unit that it cannot
         // decode, and gets the outcome `.unknown`.
-        let time = time
         let outcome = read.unit.withUnsafeBytes { unit in withKeys { try? $0.read(unit, from: read.relay, now: time) } }
         reply(outcome ?? .unknown, to: read)
     }

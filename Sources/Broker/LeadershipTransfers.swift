@@ -86,7 +86,7 @@ final class LeadershipTransfers {
         var underWay = led.count { rows[$0.row].nextHandOver > context.now }
         for replica in led where rows[replica.row].nextHandOver <= context.now {
             guard underWay < LeadershipTransfers.atOnce else { return }
-            guard let target = context.successor(of: replica),
+            guard let target = context.successor(of: replica), !replica.isReplaying(at: target.id),
                 target.match + LeadershipTransfers.entriesBehind >= replica.raft.lastIndex
             else { continue }
             give(replica, to: target.id)
@@ -162,7 +162,7 @@ final class LeadershipTransfers {
                 context.peers.contains(where: {
                     $0.id == preferred && $0.mayTakeOver && context.hasSettledIn($0)
                 }),
-                replica.raft.membership.voters.contains(preferred),
+                replica.raft.membership.voters.contains(preferred), !replica.isReplaying(at: preferred),
                 let progress = replica.raft.status().peers.first(where: { $0.id == preferred }),
                 progress.match + LeadershipTransfers.entriesBehind >= replica.raft.lastIndex
             else { continue }

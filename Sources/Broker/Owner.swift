@@ -54,6 +54,10 @@ class Owner {
     var hasBatch: Bool { false }
     /// The number of entries under way, which delay the next one.
     var entriesUnderWay: UInt64 { replica.raft.uncommittedEntries() }
+    /// True if no entry may be proposed for now.
+    var isPaused: Bool { false }
+    /// Gives an entry its final form, just before it is proposed. Returns what was cut off as the next entry.
+    func finish(_ entry: inout [UInt8]) -> [UInt8]? { nil }
     func proposed(_ index: LogIndex, _ data: [UInt8]) {}
     func take(_ message: PublishStream) {}
     /// Writes an entry whose only purpose is to advance the log.
@@ -131,16 +135,16 @@ class Owner {
     /// This is group commit at the level of the log: while enough entries are under way, commands gather for the next
     /// one. A busy partition therefore writes a few large entries, and an idle one writes each command at once.
     final func propose() {
-        guard hasBatch || !queued.isEmpty, context.hold == nil else { return }
+        guard hasBatch || !queued.isEmpty, context.hold == nil, !isPaused else { return }
         if queued.isEmpty, entriesUnderWay >= context.settings.entriesInFlight { return }
         if let batch = takeBatch() { queued.append(batch) }
-        while let data = queued.first {
+        while !isPaused, var data = queued.popFirst() {
+            if let rest = finish(&data) { queued.prepend(rest) }
             switch replica.raft.propose(data) {
             case .accepted(_, let index):
                 context.counters.entriesProposed += 1
                 proposed(index, data)
-                queued.removeFirst()
-            case .notLeader, .busy: return
+            case .notLeader, .busy: return queued.prepend(data)
             }
         }
     }

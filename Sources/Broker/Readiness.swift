@@ -8,6 +8,8 @@ package struct Readiness {
         case ready
         /// The node has just started, and does not know all owners yet.
         case starting
+        /// The node has just started, and is still applying the logs of so many partitions.
+        case replaying(partitions: Int)
         /// The node reaches too few members of the cluster, itself included.
         case cutOff(reached: Int, members: Int)
         /// The node has not heard from the control group since it started.
@@ -16,6 +18,9 @@ package struct Readiness {
 
     private(set) var verdict = Verdict.unplaced
     private var hasStarted = false
+    private var hasReplayed = false
+    /// The last judgement found all owners known, and no replica replaying.
+    private var wasCurrent = false
     private var isInTouchSince: Instant?
 
     /// After this time in touch with a majority, a partition without an owner is not this node's problem.
@@ -36,5 +41,15 @@ package struct Readiness {
             hasStarted || context.now - since >= Readiness.patience
             || context.relays.all.allSatisfy { $0.owner != nil }
         verdict = hasStarted ? .ready : .starting
+        if !hasReplayed { judgeReplay(context) }
+    }
+
+    private mutating func judgeReplay(_ context: ShardContext) {
+        let count = context.replicas.all.count { $0.replay.isReplaying }
+        let isCurrent = hasStarted && count == 0
+        // What a follower has missed arrives just after it has learned who leads, so it looks a second time.
+        hasReplayed = isCurrent && (wasCurrent || context.peers.isEmpty)
+        wasCurrent = isCurrent
+        if !hasReplayed { verdict = count > 0 ? .replaying(partitions: count) : .starting }
     }
 }

@@ -23,6 +23,7 @@ final class Replica {
     /// How often the campaign is repeated while no leader is known.
     var campaignsLeft = 0
     var isFaulty: Bool
+    var replay = ReplayProgress()
 
     private(set) var saver: SnapshotSaver!
     private(set) var sender: SnapshotSender!
@@ -88,6 +89,25 @@ final class Replica {
         guard !isDirty, !isRemoved else { return }
         isDirty = true
         context.markedReplicas.append(self)
+    }
+
+    /// Called with every tick.
+    func watchReplay() {
+        // A damaged replica applies nothing, and is counted as missing anyway.
+        let applied = isFaulty ? raft.commitIndex : raft.appliedIndex
+        if replay.note(applied: applied, committed: raft.commitIndex, hasLeader: hasHadLeader, at: context.now) {
+            tellReplay()
+        }
+    }
+
+    /// Tells the other nodes whether this replica is replaying. They understand it from feature level 4 on.
+    func tellReplay() {
+        guard max(context.control.featureLevel, context.settings.agreedFeatureLevel) >= 4 else { return }
+        context.broadcast(.replaying(group, isOn: replay.isReplaying))
+    }
+
+    func isReplaying(at node: NodeID) -> Bool {
+        node == context.settings.node ? replay.isReplaying : replay.isReplaying(node, at: context.now)
     }
 
     /// Reports an entry that this program cannot apply. The process must stop.

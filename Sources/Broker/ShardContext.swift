@@ -164,15 +164,16 @@ final class ShardContext {
         return node != settings.node && now - max(heard, begunAt) > settings.presenceGrace
     }
 
-    /// Returns the voter with the longest log among the nodes that can take over. Nodes whose link is new are used only
-    /// if there is no other.
+    /// Returns the voter with the longest log among the nodes that can take over. Nodes that are replaying, or whose
+    /// link is new, are used only if there is no other.
     func successor(of replica: Replica) -> RaftStatus.Peer? {
         let willing = replica.raft.status().peers.filter { progress in
             replica.raft.membership.isVoter(progress.id)
                 && peers.contains { $0.id == progress.id && $0.mayTakeOver }
         }
-        let settled = willing.filter { progress in peers.contains { $0.id == progress.id && hasSettledIn($0) } }
-        return (settled.isEmpty ? willing : settled).max { $0.match < $1.match }
+        let current = willing.filter { !replica.isReplaying(at: $0.id) }
+        let settled = current.filter { progress in peers.contains { $0.id == progress.id && hasSettledIn($0) } }
+        return [settled, current, willing].first { !$0.isEmpty }?.max { $0.match < $1.match }
     }
 
     func hasSettledIn(_ peer: Peer) -> Bool { now - peer.upSince >= settings.settleIn }

@@ -16,6 +16,9 @@ package final class SlowCommand: @unchecked Sendable {
         case read(KeyOwner.Read, at: Timestamp)
     }
 
+    /// About so many elements are visited in a millisecond.
+    static let effortPerMillisecond = 4000
+
     let group: GroupID
     let work: Work
     private var state: KeyPartition?

@@ -16,6 +16,8 @@ final class SnapshotSaver {
     /// Bytes of the entries applied since the last snapshot began, and of those before it while it is being saved.
     private var bytesSince = 0
     private var bytesBeingSaved = 0
+    /// The work of the scripts and long commands applied since the last snapshot began, in visits of elements.
+    private var effortSince = 0
     /// When the last snapshot began, or this replica was created.
     private var savedAt: Instant
     /// The version and the size of the keys at that time.
@@ -41,6 +43,14 @@ final class SnapshotSaver {
     /// Counts applied rather than appended entries, so that a restart counts those that it applies again.
     func noteApplied(bytes: Int) { bytesSince += bytes }
 
+    func noteApplied(effort: Int) { effortSince += effort }
+
+    /// True if a restart would spend a second or more on commands that are short in the log, such as scripts. Large
+    /// keyspaces wait for a second per 32 MB, so that their snapshots cost less than the commands do.
+    private var isReplayLong: Bool {
+        effortSince >= 1000 * SlowCommand.effortPerMillisecond && effortSince >= (keyBytes ?? 0) / 8
+    }
+
     /// The state machine has been loaded from a snapshot of this size.
     func noteLoaded(bytes: Int) { lastSizes = (bytes, keyBytes ?? 0) }
 
@@ -58,6 +68,7 @@ final class SnapshotSaver {
     func noteReplaced(at index: LogIndex) {
         lastIndex = index
         bytesSince = 0
+        effortSince = 0
         savedKeyBytes = keyBytes ?? 0
         noteLoaded(bytes: incomingBytes)
     }
@@ -70,6 +81,7 @@ final class SnapshotSaver {
             isSavedToDrop = true
             return save()
         }
+        if behind > 0, isReplayLong { return save() }
         guard behind > 0, behind >= context.settings.snapshotEntries || bytesSince >= context.settings.snapshotBytes
         else { return }
         // A snapshot contains all keys, so it waits until the log has grown by the size of the keys at the last
@@ -109,6 +121,7 @@ final class SnapshotSaver {
         savedKeyVersion = replica.keyOwner?.withState { $0.keyspace.version } ?? 0
         savedKeyBytes = keyBytes ?? 0
         bytesBeingSaved = bytesSince
+        effortSince = 0
         bytesSince = 0
         let descriptor = SnapshotDescriptor(index: applied, term: term, membership: replica.raft.membership)
         context.outbox.storage.append(

@@ -51,6 +51,8 @@ package final class Hub {
     var followed: [UInt64: RoomName] = [:]
     /// The answers to reads of keys that the node has made itself, with the numbers of their requests.
     package var ownReads: [(number: UInt64, result: Result<KeyOutcome, RequestError>)] = []
+    /// The numbers of the broker's own counted publishes that were answered. The broker takes them.
+    package var ownPublishes: [UInt64] = []
 
     /// Nil unless the rooms are still in Redis, or may be.
     var detour: Detour?
@@ -116,6 +118,7 @@ package final class Hub {
         case .published(let token, let result) where token.session == .node:
             detourWork.outcomes.append((token.command, result))
         case .published(let token, let result): directives.append(.published(token, result))
+        case .received(let token, _) where token.session == .node: ownPublishes.append(token.command)
         case .received(let token, let result): directives.append(.received(token, result))
         case .keys(let token, let result) where token.session == .node: ownReads.append((token.command, result))
         case .keys(let token, let result): directives.append(.keys(token, result))
@@ -208,6 +211,7 @@ package final class Hub {
     package func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) {
         guard stores(room) else {
             let partition = settings.map.partition(of: room)
+            let body = stamped(body, policy(for: room))
             ask(.announceCounted(hub: settings.shard, token, partition, room, body: body), partition)
             return
         }

@@ -67,75 +67,65 @@ enum CommandEffort {
     }
 }
 
-/// The arguments of a command, where they lie in a unit.
-private struct RawCall: IteratorProtocol {
-    private var reader: ByteReader
-    private(set) var count: Int
-
-    /// Leaves the reader behind the command.
-    init(from reader: inout ByteReader) throws(DecodeError) {
-        count = try reader.readCount(limit: KeyUnit.argumentsMax, "arguments")
-        self.reader = reader
-        for _ in 0..<count { _ = try reader.readRaw(count: try reader.readCount(limit: .max, "argument")) }
+extension KeyUnit {
+    /// True if a command of the encoded unit is a script or a function, or may wrap one.
+    package static func mayRunScript(_ unit: UnsafeRawBufferPointer) -> Bool {
+        RawCall.any(in: unit) { call in
+            switch call.nextInPlace().flatMap(CommandEffort.init) {
+            case .script, .counted, .sized, .told, .always: true
+            default: false
+            }
+        }
     }
 
-    mutating func nextInPlace() -> UnsafeRawBufferPointer? {
-        guard count > 0, let length = try? reader.readCount(limit: .max, "argument") else { return nil }
-        count -= 1
-        return try? reader.readRaw(count: length)
-    }
-
-    mutating func next() -> [UInt8]? { nextInPlace().map { [UInt8]($0) } }
+    /// True if the work of the command with this name can grow with the data.
+    package static func mayBeSlow(command name: UnsafeRawBufferPointer) -> Bool { CommandEffort(of: name) != nil }
 }
 
 /// Says beforehand whether commands are slow, so that they can be kept off the event loop. It is an estimate of this
 /// replica, on which no result depends. Whoever runs the commands handles what cannot be decoded.
 extension KeyPartition {
-    /// True if the commands of the entry visit `limit` elements or more, or one of them has as many arguments.
-    package func isSlow(entry data: [UInt8], limit: Int) -> Bool {
+    /// Returns how many elements the commands of the entry visit, up to `limit`, at which it is slow. A command with as
+    /// many arguments is slow too.
+    package func effort(ofEntry data: [UInt8], limit: Int) -> Int {
         data.withUnsafeBytes { bytes in
-            var left = limit
-            try? KeyBatchWriter.forEachUnit(in: bytes) { if left > 0 { spend(&left, on: $0, limit: limit) } }
-            return left <= 0
+            var sum = 0
+            try? KeyBatchWriter.forEachUnit(in: bytes) { unit, _ in
+                if sum < limit { sum += effort(ofUnit: unit, limit: limit) }
+            }
+            return min(sum, limit)
         }
     }
 
-    package func isSlow(unit: UnsafeRawBufferPointer, limit: Int) -> Bool {
-        var left = limit
-        spend(&left, on: unit, limit: limit)
-        return left <= 0
+    /// Returns the length and the effort of the first part of an entry whose units can share one time. A slow unit is a
+    /// part by itself, and a part ends when its units have become slow together.
+    package func firstPart(ofEntry data: [UInt8], limit: Int) -> (length: Int, effort: Int) {
+        data.withUnsafeBytes { bytes in
+            var (length, sum, isClosed) = (0, 0, false)
+            try? KeyBatchWriter.forEachUnit(in: bytes) { unit, end in
+                guard !isClosed else { return }
+                let own = effort(ofUnit: unit, limit: limit)
+                isClosed = sum >= limit || own >= limit && length > 0
+                if !isClosed { (length, sum) = (end, sum + own) }
+            }
+            return (isClosed ? length : bytes.count, min(sum, limit))
+        }
     }
 
-    private func spend(_ left: inout Int, on unit: UnsafeRawBufferPointer, limit: Int) {
-        guard unit.first == KeyUnit.Kind.commands.rawValue else { return }
-        var reader = ByteReader(unit)
-        do throws(DecodeError) {
-            _ = try reader.readByte()
-            _ = try KeyUnit.readHead(&reader)
-            while !reader.isAtEnd, left > 0 {
-                var commands = 1
-                if try KeyUnit.readTag(&reader) == .transaction {
-                    for _ in 0..<(try reader.readCount(limit: KeyUnit.argumentsMax, "watches")) {
-                        _ = try KeyUnit.readDatabase(&reader)
-                        _ = try reader.readRaw(count: try reader.readCount(limit: .max, "key"))
-                        _ = try reader.readVarint()
-                    }
-                    commands = try reader.readCount(limit: .max, "commands")
-                    if commands >= limit { left = 0 }
-                }
-                while commands > 0, left > 0 {
-                    commands -= 1
-                    let database = try KeyUnit.readDatabase(&reader)
-                    var call = try RawCall(from: &reader)
-                    if call.count >= limit {
-                        left = 0
-                    } else if let effort = call.nextInPlace().flatMap(CommandEffort.init) {
-                        left -= keyspace.visits(effort, &call, database)
-                    }
-                }
-            }
-        } catch {}
+    package func effort(ofUnit unit: UnsafeRawBufferPointer, limit: Int) -> Int {
+        var left = limit
+        let isSlow = RawCall.any(in: unit) { call in
+            if call.count >= limit || call.transactionSize >= limit { return true }
+            guard let effort = call.nextInPlace().flatMap(CommandEffort.init) else { return false }
+            let database = call.database
+            left -= keyspace.visits(effort, &call, database)
+            return left <= 0
+        }
+        return isSlow ? limit : limit - left
     }
+
+    /// The work of all scripts that this replica has run, in visits of elements.
+    package var scriptEffort: Int { keyspace.engine?.history.totalEffort ?? 0 }
 }
 
 extension Keyspace {
@@ -177,7 +167,9 @@ extension Keyspace {
             let size = nextSize() ?? 0
             return size - Keyspace.span(&call, of: size, areRanks: true)
         case .product: return (nextSize() ?? 0) * (nextSize() ?? 0) * Value.bytesPerElement
-        case .script: return call.next().map { (engine?.history ?? ScriptHistory()).isSlow($0) } == true ? .max : 0
+        case .script:
+            guard let script = call.next() else { return 0 }
+            return (engine?.history ?? ScriptHistory()).isSlow(script, scriptInput(&call, database)) ? .max : 0
         case .always: return .max
         case .counted: skip(call.next().flatMap { Decimal.integer($0) } ?? 0)
         case .sized: skip(1)
@@ -186,6 +178,26 @@ extension Keyspace {
         // Only the server itself wraps commands, each of them once.
         guard let inner = call.next()?.withUnsafeBytes(CommandEffort.init) else { return 0 }
         return visits(inner, &call, database)
+    }
+
+    func scriptInput(of call: Call) -> ScriptHistory.Input {
+        var arguments = call.arguments.dropFirst(2).makeIterator()
+        return scriptInput(&arguments, call.database)
+    }
+
+    /// `call` is behind the script. Only its first four keys and arguments are looked at, because every call pays.
+    private func scriptInput(_ call: inout some IteratorProtocol<[UInt8]>, _ database: Int) -> ScriptHistory.Input {
+        var input = ScriptHistory.Input()
+        for place in 0..<max(0, call.next().flatMap { Decimal.integer($0) } ?? 0) {
+            guard let key = call.next() else { return input }
+            if place < 4 { input.elements = max(input.elements, peek(database, key)?.elementCount ?? 0) }
+        }
+        for _ in 0..<4 {
+            // Longer numbers are times or ids, not counts.
+            guard let argument = call.next(), argument.count < 10 else { continue }
+            input.number = max(input.number, Int(Decimal.integer(argument) ?? 0))
+        }
+        return input
     }
 
     /// Returns how many elements are between two bounds. Scores, names and ids count as few, unless both ends are open:

@@ -215,7 +215,8 @@ extension Keyspace {
         let seed = random.next()
         let place = ScriptResultWriter.Place(function: function.name)
         let isReadOnly = isReadOnly || function.flags.contains(.noWrites)
-        defer { engine.noteRun(call, isFunction: true) }
+        let input = scriptInput(of: call)
+        defer { engine.noteRun(call, input, isFunction: true) }
         try run(engine, call.database, isReadOnly: isReadOnly, mayExceedMemory: true, place, &reply) {
             (run) throws(LuaError) in
             try engine.call(function.name, of: code, call, keys: Int(count), seed: seed, run)

@@ -106,10 +106,29 @@ package struct KeyBatchWriter {
 }
 
 extension KeyBatchWriter {
-    /// Visits the units of an entry.
+    /// Replaces the time of an entry that is not in the log yet.
+    package static func setTime(_ time: Timestamp, of entry: inout [UInt8]) {
+        let (former, end) = entry.withUnsafeBytes { bytes in
+            var reader = ByteReader(bytes)
+            _ = try? reader.readByte()
+            return (try? reader.readVarint(), reader.position)
+        }
+        guard former != time else { return }
+        var writer = ByteWriter(capacity: 10)
+        writer.writeVarint(time)
+        entry.replaceSubrange(1..<end, with: writer.bytes)
+    }
+
+    /// Cuts an entry at the end of a unit. Returns the rest as an entry whose time is still to be set.
+    package static func split(_ entry: inout [UInt8], at length: Int, chance: UInt64) -> [UInt8] {
+        defer { entry = Array(entry[..<length]) }
+        return KeyBatchWriter(timestamp: 0, chance: chance).bytes + entry[length...]
+    }
+
+    /// Visits the units of an entry, each with the position of its end.
     static func forEachUnit(
         in entry: UnsafeRawBufferPointer,
-        _ visit: (UnsafeRawBufferPointer) -> Void
+        _ visit: (UnsafeRawBufferPointer, _ end: Int) -> Void
     ) throws(DecodeError) {
         var reader = ByteReader(entry)
         func readBytes() throws(DecodeError) -> UnsafeRawBufferPointer {
@@ -120,7 +139,7 @@ extension KeyBatchWriter {
             switch Tag(rawValue: try reader.readByte()) {
             case .unit:
                 _ = try KeyPartition.readUnitHead(&reader)
-                visit(try readBytes())
+                visit(try readBytes(), reader.position)
             case .begin: _ = try reader.read(UInt64.self)
             case .expire, .housekeeping, .takeOver: break
             case .forget: _ = try reader.readRaw(count: 8 * (try reader.readCount(limit: 1 << 20, "relays")))

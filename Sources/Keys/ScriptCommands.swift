@@ -200,7 +200,8 @@ extension Keyspace {
         let seed = random.next()
         let isReadOnly = isReadOnly || flags?.contains(.noWrites) == true
         let place = ScriptResultWriter.Place(digest: script.digest)
-        defer { engine.noteRun(call, isFunction: false) }
+        let input = scriptInput(of: call)
+        defer { engine.noteRun(call, input, isFunction: false) }
         try run(engine, call.database, isReadOnly: isReadOnly, mayExceedMemory: flags != nil, place, &reply) {
             (run) throws(LuaError) in
             try engine.interpreter.run(

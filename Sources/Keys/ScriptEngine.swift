@@ -73,9 +73,9 @@ final class ScriptEngine: @unchecked Sendable {
     }
 
     /// Notes how long the script or function of this call has just taken.
-    func noteRun(_ call: Call, isFunction: Bool) {
+    func noteRun(_ call: Call, _ input: ScriptHistory.Input, isFunction: Bool) {
         let instructions = (isFunction ? functionInterpreter : interpreter).usedInstructions
-        history.note(call[1], instructions: instructions, visits: run.pointee.visits)
+        history.note(call[1], input, instructions: instructions, visits: run.pointee.visits)
     }
 
     // MARK: Functions

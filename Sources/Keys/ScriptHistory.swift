@@ -1,36 +1,77 @@
 import Primitives
 
-/// Which scripts have been slow on this replica. Nothing tells how long a script will take, except its earlier runs.
+/// Predicts which calls of scripts are slow on this replica, from their earlier runs and the size of their input.
 ///
 /// Scripts are known by the first argument of their calls: their text, their digest, or the name of a function.
 struct ScriptHistory {
-    /// So many instructions take a few milliseconds.
-    private static let slowInstructions = 500_000
-    /// A script that was slow once counts as slow until it has been quick so many times in a row.
-    private static let probation = 100
+    /// What the work of a script usually grows with.
+    struct Input {
+        /// The size of its largest key.
+        var elements = 0
+        /// Its largest argument that could be a count.
+        var number = 0
+
+        func isMuchLarger(than other: Input) -> Bool {
+            elements > 2 * other.elements + 1000 || number > 2 * other.number + 1000
+        }
+    }
+
+    private struct Record {
+        /// The largest input with which the script was quick.
+        var quick = Input()
+        /// The quick runs that it still owes after a slow one that its input did not explain.
+        var owed = 0
+        /// What it owes after such a run. It doubles whenever one comes as a surprise.
+        var probation = 1
+    }
+
+    /// Visiting so many elements takes a few milliseconds.
+    private static let slowEffort = 20_000
+    /// A run on another thread copies a part of each large value that it changes, so probation is not free.
+    private static let probationMax = 32
     private static let scriptsMax = 4096
-    private static let slowWords = ["for", "while", "repeat", "function", "'keys'", "'KEYS'", "\"keys\"", "\"KEYS\""]
-        .map { Array($0.utf8) }
+    private static let loopWords = words("for while repeat function 'keys' 'KEYS' \"keys\" \"KEYS\"")
+    /// Signs of commands that visit a whole value.
+    private static let bulkWords = words("members getall hkeys hvals union inter diff sort -1")
 
-    /// The quick runs that each script still owes, by its checksum.
-    private var owed: [UInt32: Int] = [:]
+    /// By the checksum of the script.
+    private var records: [UInt32: Record] = [:]
+    /// The work of all runs, in visits of elements.
+    private(set) var totalEffort = 0
 
-    /// A script that has not run yet counts as slow, unless its text shows no loop and no call of KEYS. Some programs
-    /// send another text with each call.
-    func isSlow(_ script: [UInt8]) -> Bool {
-        if let runs = owed[CRC32C.checksum(script)] { return runs > 0 }
+    private static func words(_ text: String) -> [[UInt8]] { text.utf8.split(separator: 32).map { Array($0) } }
+
+    private static func text(_ text: [UInt8], hasAnyOf words: [[UInt8]]) -> Bool {
+        words.contains { word in text.indices.contains { text[$0] == word[0] && text[$0...].starts(with: word) } }
+    }
+
+    /// A script that has not run yet counts as slow, unless its text shows nothing that could be. Some programs send
+    /// another text with each call.
+    func isSlow(_ script: [UInt8], _ input: Input) -> Bool {
+        if let record = records[CRC32C.checksum(script)] {
+            return record.owed > 0 || input.isMuchLarger(than: record.quick)
+        }
         let isText = script.contains(UInt8(ascii: " ")) || script.contains(UInt8(ascii: "("))
-        return !isText
-            || ScriptHistory.slowWords.contains { word in
-                script.indices.contains { script[$0] == word[0] && script[$0...].starts(with: word) }
-            }
+        if !isText || ScriptHistory.text(script, hasAnyOf: ScriptHistory.loopWords) { return true }
+        return input.elements >= ScriptHistory.slowEffort
+            && ScriptHistory.text(script.map(KeyCommands.lower), hasAnyOf: ScriptHistory.bulkWords)
     }
 
     /// - Parameter visits: the elements that its commands have visited, each of which takes as long as 25 instructions.
-    mutating func note(_ script: [UInt8], instructions: Int, visits: Int) {
-        if owed.count >= ScriptHistory.scriptsMax { owed = [:] }
-        let isSlow = instructions / 25 + visits >= ScriptHistory.slowInstructions / 25
+    mutating func note(_ script: [UInt8], _ input: Input, instructions: Int, visits: Int) {
+        if records.count >= ScriptHistory.scriptsMax { records = [:] }
+        let effort = instructions / 25 + visits
+        totalEffort &+= effort
         let name = CRC32C.checksum(script)
-        owed[name] = isSlow ? ScriptHistory.probation : max(0, owed[name, default: 0] - 1)
+        var record = records[name] ?? Record()
+        if effort < ScriptHistory.slowEffort {
+            record.owed = max(0, record.owed - 1)
+            record.quick.elements = max(record.quick.elements, input.elements)
+            record.quick.number = max(record.quick.number, input.number)
+        } else if !input.isMuchLarger(than: record.quick) {
+            if record.owed == 0 { record.probation = min(2 * record.probation, ScriptHistory.probationMax) }
+            record.owed = record.probation
+        }
+        records[name] = record
     }
 }

@@ -95,6 +95,9 @@ package struct NodeReport: NodeReporting {
         for case .cutOff(let reached, let members) in verdicts {
             return .unhealthy("the node reaches \(reached) of \(members) members of the cluster, which is no majority")
         }
+        var replaying = 0
+        for case .replaying(let partitions) in verdicts { replaying += partitions }
+        if replaying > 0 { return .unhealthy("the node is starting: it replays the logs of \(replaying) partitions") }
         guard verdicts.contains(.starting) else { return .healthy }
         return .unhealthy("the node is starting: \(ownerless(shards) ?? "some partitions had no owner in reach")")
     }

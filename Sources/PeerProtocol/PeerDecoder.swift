@@ -60,6 +60,7 @@ struct PeerDecoder {
             let group = try group()
             let index = try reader.readVarint()
             return .snapshotProgress(group, index: index, received: try reader.readVarint())
+        case .replaying: return .replaying(try group(), isOn: try flag("replaying"))
         case .snapshotRequest: return .snapshotRequest(try group())
         case .retireRequest: return .retireRequest(try group())
         case .retire:

@@ -78,6 +78,7 @@ enum PeerTag: UInt8 {
     case trackKeys = 43
     case keysChanged = 44
     case copies = 50
+    case replaying = 80
     case digestRequest = 51
     case digest = 52
     case outvoted = 53
@@ -95,7 +96,8 @@ enum PeerTag: UInt8 {
         case .raft, .published, .publishRefused, .owners, .keepalive, .snapshotProgress, .snapshotRequest,
             .keyResults, .keyReadReply, .keyServed, .patterns, .noted, .received, .retireRequest, .retire,
             .controlRequest, .controlReply, .standing, .loads, .adminRequest, .adminReply, .pulse, .trackKeys,
-            .keysChanged, .copies, .digestRequest, .digest, .outvoted, .settings, .patternChanges, .presence:
+            .keysChanged, .copies, .replaying, .digestRequest, .digest, .outvoted, .settings, .patternChanges,
+            .presence:
             false
         }
     }

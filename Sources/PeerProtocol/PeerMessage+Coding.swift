@@ -52,6 +52,7 @@ extension PeerMessage {
         case .acknowledge: .acknowledge
         case .owners: .owners
         case .copies: .copies
+        case .replaying: .replaying
         case .digestRequest: .digestRequest
         case .digest: .digest
         case .outvoted: .outvoted
@@ -155,6 +156,9 @@ extension PeerMessage {
             writer.write(group)
             writer.writeVarint(index)
             writer.writeVarint(received)
+        case .replaying(let group, let isOn):
+            writer.write(group)
+            writer.write(UInt8(isOn ? 1 : 0))
         case .snapshotRequest(let group): writer.write(group)
         case .retireRequest(let group): writer.write(group)
         case .retire(let group, let epoch, let term):

@@ -73,7 +73,7 @@ extension PeerMessage {
         case .owners, .copies, .keepalive, .standing, .pulse, .loads, .settings: nil
         case .snapshotChunk(let chunk): chunk.group.partition
         case .snapshotProgress(let group, _, _): group.partition
-        case .snapshotRequest(let group): group.partition
+        case .snapshotRequest(let group), .replaying(let group, _): group.partition
         case .retireRequest(let group): group.partition
         case .retire(let group, _, _): group.partition
         case .digestRequest(let group, _, _): group.partition

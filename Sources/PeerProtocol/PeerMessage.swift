@@ -33,6 +33,8 @@ package enum PeerMessage: Equatable, Sendable {
     /// How many copies groups lack that the sender leads: of all these groups on a new link, and later of those for
     /// which the number changes. Only sent if the cluster's feature level is 3 or higher.
     case copies([MissingCopies])
+    /// Whether the sender's replica has a backlog of committed entries to apply. Since feature level 4.
+    case replaying(GroupID, isOn: Bool)
     /// From the leader of an idle group: asks for a digest of the replica at this index, with the log from `from` on.
     /// Only sent if the cluster's feature level is 3 or higher, as the two messages that follow.
     case digestRequest(GroupID, at: LogIndex, from: LogIndex)

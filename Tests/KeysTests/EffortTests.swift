@@ -2,6 +2,10 @@ import Keys
 import Primitives
 import Testing
 
+extension KeyPartition {
+    fileprivate func isSlow(entry: [UInt8], limit: Int) -> Bool { effort(ofEntry: entry, limit: limit) == limit }
+}
+
 struct EffortTests {
     private var keys = KeyPartition(partition: PartitionID(0))
 
@@ -76,17 +80,38 @@ struct EffortTests {
         ] { #expect(!isSlow(line), "\(line)") }
     }
 
-    @Test("a script with a loop is slow until it has run quickly, and for a while after a slow run")
+    @Test("a script with a loop is slow until it has run quickly, and again with a much larger argument")
     mutating func scripts() throws {
         let loop = "EVAL for_i=1,ARGV[1]_do_end 0 "
         #expect(!isSlow("EVAL return_1 0") && isSlow(loop + "1"))
         try run(loop + "1")
         #expect(!isSlow(loop + "1"))
+        #expect(isSlow(loop + "1000000"))
         try run(loop + "1000000")
-        for _ in 0..<99 { try run(loop + "1") }
-        #expect(isSlow(loop + "1"))
-        try run(loop + "1")
-        #expect(!isSlow(loop + "1"))
+        #expect(isSlow(loop + "1000000") && !isSlow(loop + "1"), "short runs do not pay for the long one")
+    }
+
+    @Test("a script is slow when its key has grown a lot, until it has been quick with it")
+    mutating func grownKey() throws {
+        let script = "EVAL return_redis.call('llen',KEYS[1]) 1 list"
+        try run(script)
+        try run("RPUSH list" + String(repeating: " x", count: 20_000))
+        #expect(isSlow(script) && isSlow("EVAL return_redis.call('LRANGE',KEYS[1],0,-1) 1 list"))
+        try run(script)
+        #expect(!isSlow(script))
+    }
+
+    @Test("each slow run that the input does not explain doubles the quick runs that a script owes")
+    mutating func probation() throws {
+        let script = "EVAL for_i=1,ARGV[1]*1e6_do_end 0 "
+        for owed in [2, 4] {
+            try run(script + "1")
+            for _ in 0..<owed {
+                #expect(isSlow(script + "0"))
+                try run(script + "0")
+            }
+            #expect(!isSlow(script + "0"))
+        }
     }
 
     @Test("a script without a loop is slow once its commands have visited many elements")

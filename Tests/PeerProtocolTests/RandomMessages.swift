@@ -103,7 +103,7 @@ struct RandomMessages {
                 )
             )
         case 13: return .snapshotProgress(group(), index: number(), received: number())
-        case 14: return .snapshotRequest(group())
+        case 14: return flip() ? .snapshotRequest(group()) : .replaying(group(), isOn: flip())
         case 43: return .trackKeys(partition(), isOn: flip())
         case 44:
             var changes = flip() ? KeyChanges.everything : KeyChanges()

@@ -1,0 +1,60 @@
+import Primitives
+
+/// The name and arguments of a command, where they lie in an encoded unit.
+struct RawCall: IteratorProtocol {
+    let database: Int
+    /// The number of commands in its transaction, or 1.
+    let transactionSize: Int
+    private var reader: ByteReader
+    private(set) var count: Int
+
+    /// Leaves the reader behind the command.
+    private init(from reader: inout ByteReader, transactionSize: Int) throws(DecodeError) {
+        self.transactionSize = transactionSize
+        database = try KeyUnit.readDatabase(&reader)
+        count = try reader.readCount(limit: KeyUnit.argumentsMax, "arguments")
+        self.reader = reader
+        for _ in 0..<count { _ = try reader.readRaw(count: try reader.readCount(limit: .max, "argument")) }
+    }
+
+    mutating func nextInPlace() -> UnsafeRawBufferPointer? {
+        guard count > 0, let length = try? reader.readCount(limit: .max, "argument") else { return nil }
+        count -= 1
+        return try? reader.readRaw(count: length)
+    }
+
+    mutating func next() -> [UInt8]? { nextInPlace().map { [UInt8]($0) } }
+
+    /// Returns true at the first command or watched key of the unit that matches. Whoever runs the unit handles what
+    /// cannot be decoded.
+    @inline(__always)
+    static func any(
+        in unit: UnsafeRawBufferPointer,
+        watch: (_ database: Int, _ key: UnsafeRawBufferPointer) -> Bool = { _, _ in false },
+        call matches: (inout RawCall) -> Bool
+    ) -> Bool {
+        guard unit.first == KeyUnit.Kind.commands.rawValue else { return false }
+        var reader = ByteReader(unit)
+        do throws(DecodeError) {
+            _ = try reader.readByte()
+            _ = try KeyUnit.readHead(&reader)
+            while !reader.isAtEnd {
+                var commands = 1
+                if try KeyUnit.readTag(&reader) == .transaction {
+                    for _ in 0..<(try reader.readCount(limit: KeyUnit.argumentsMax, "watches")) {
+                        let database = try KeyUnit.readDatabase(&reader)
+                        let key = try reader.readRaw(count: try reader.readCount(limit: .max, "key"))
+                        if watch(database, key) { return true }
+                        _ = try reader.readVarint()
+                    }
+                    commands = try reader.readCount(limit: .max, "commands")
+                }
+                for _ in 0..<commands {
+                    var call = try RawCall(from: &reader, transactionSize: commands)
+                    if matches(&call) { return true }
+                }
+            }
+        } catch {}
+        return false
+    }
+}
