@@ -153,9 +153,10 @@ final class Shim: Sendable {
         settings.processID = getpid()
         settings.channelNames = ChannelNames(configuration)
         let prefixBytes = configuration.resp.channelPrefix.isEmpty ? 0 : configuration.resp.channelPrefix.utf8.count + 1
+        let largest = max(MessageLimits.leastDefault, configuration.limits.maxSize)
         settings.messageLimits = MessageLimits(
-            configuration.namespaces.map { ($0.prefixBytes, $0.maxPublicationBytes(limits: configuration.limits)) },
-            other: configuration.limits.maxSize
+            configuration.namespaces.map { ($0.prefixBytes, $0.maxMessageSize > 0 ? $0.maxMessageSize : largest) },
+            other: largest
         )
         settings.channelBytes = min(settings.channelBytes, configuration.limits.roomNameBytes + prefixBytes)
         return settings

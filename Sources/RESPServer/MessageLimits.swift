@@ -2,8 +2,11 @@ import Keys
 import Primitives
 import Rooms
 
-/// The largest payloads that rooms take, in bytes. They are the same for clients of every protocol.
+/// The largest payloads that rooms take from Redis clients, in bytes.
 package struct MessageLimits: Sendable {
+    /// Unless a namespace says otherwise, this much is accepted. Socket.IO adapters and Celery publish large messages.
+    package static let leastDefault = 4 << 20
+
     /// Longest prefix first.
     private let rows: [(prefix: [UInt8], bytes: Int)]
     private let other: Int

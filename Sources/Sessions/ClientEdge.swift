@@ -467,13 +467,23 @@ package final class ClientEdge {
                 session.enqueueBehind(encoded.frame(as: session.form))
             }
         }
+        if encoded.isSkipped { return metrics.drop(record.deliveryClass, .size, UInt64(served)) }
         if record.countsDeliveries { count(in: room) { $0.delivered += UInt64(served) } }
         let latency = wall > publication.timestamp ? wall - publication.timestamp : 0
         metrics.latency.add(.milliseconds(latency), count: served)
     }
 
-    private func encode(_ publication: Publication, _ room: HubRoomID, _ record: RoomRecord) -> EncodedPublication {
-        EncodedPublication(publication, room: room, record: record, ids: &messageIDs, deflater: deflater)
+    private func encode(_ publication: Publication, _ room: HubRoomID, _ record: RoomRecord, maySkip: Bool = true)
+        -> EncodedPublication
+    {
+        EncodedPublication(
+            publication,
+            room: room,
+            record: record,
+            ids: &messageIDs,
+            deflater: deflater,
+            writeLimit: maySkip ? max(configuration.writeLimit, configuration.maxSize) : .max
+        )
     }
 
     /// Delivers one message to one session.
@@ -487,7 +497,15 @@ package final class ClientEdge {
         if lastDelivered?.isSame(publication, room: room, epoch: record.epoch) != true {
             lastDelivered = encode(publication, room, record)
         }
-        if let frame = lastDelivered?.frame(as: session.form) { session.enqueue(frame) }
+        guard lastDelivered?.isSkipped == true else {
+            if let frame = lastDelivered?.frame(as: session.form) { session.enqueue(frame) }
+            return
+        }
+        // A consumer that acknowledges must lose nothing, and its window bounds what waits for it.
+        let isConsumer = session.memberships.contains { $0.room == room && $0.ackWindow != nil }
+        var encoded = encode(publication, room, record, maySkip: !isConsumer)
+        if encoded.isSkipped { metrics.drop(record.deliveryClass, .size) }
+        session.enqueue(encoded.frame(as: session.form))
     }
 
     /// Returns a publication for a reply, or nil if it has expired.

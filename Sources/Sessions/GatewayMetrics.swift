@@ -10,6 +10,8 @@ package enum DropReason: Int, CaseIterable, Sendable {
     case slow
     /// Its time to live has passed.
     case stale
+    /// It is larger than `limits.write_limit`.
+    case size
 }
 
 /// Counters of one shard since its start. They are a plain value, so the admin port gets a copy.

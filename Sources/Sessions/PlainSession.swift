@@ -211,7 +211,7 @@ final class PlainSession: ClientSession {
     // MARK: Losses
 
     override func appendGap(_ gap: Gap, _ room: RoomRecord, to out: inout [UInt8]) {
-        PlainNotice.appendGap(gap, room: room.name, to: &out)
+        PlainNotice.appendGap(from: gap.from, to: gap.to, room: room.name, to: &out)
     }
 
     override func appendDropped(_ count: UInt64, room: ArraySlice<UInt8>, to out: inout [UInt8]) {
@@ -228,11 +228,11 @@ enum PlainNotice {
         out.append(UInt8(ascii: "}"))
     }
 
-    static func appendGap(_ gap: Gap, room: ArraySlice<UInt8>, to out: inout [UInt8]) {
+    static func appendGap(from first: UInt64, to last: UInt64, room: ArraySlice<UInt8>, to out: inout [UInt8]) {
         out.append(contentsOf: #"{"type":"gap","from":"#.utf8)
-        JSONWriter.append(number: gap.from, to: &out)
+        JSONWriter.append(number: first, to: &out)
         out.append(contentsOf: #","to":"#.utf8)
-        JSONWriter.append(number: gap.to, to: &out)
+        JSONWriter.append(number: last, to: &out)
         appendRoom(room, to: &out)
         out.append(UInt8(ascii: "}"))
     }

@@ -68,6 +68,8 @@ struct EncodedPublication {
     let record: RoomRecord
     let publication: Publication
     let id: [UInt8]
+    /// The message is larger than all that may wait for a connection. Clients get a notice in its place.
+    let isSkipped: Bool
     /// While a room's class changes, its messages may be of both kinds.
     private var isStored: Bool { record.isStored && publication.offset > 0 }
     /// Nil if nothing is compressed.
@@ -79,8 +81,11 @@ struct EncodedPublication {
         room: HubRoomID,
         record: RoomRecord,
         ids: inout MessageIDs,
-        deflater: MessageDeflater?
+        deflater: MessageDeflater?,
+        writeLimit: Int
     ) {
+        isSkipped =
+            publication.body.count > writeLimit && EncodedPublication.isSkippable(publication, above: writeLimit)
         self.publication = publication
         self.room = room
         self.record = record
@@ -89,6 +94,12 @@ struct EncodedPublication {
         let isStored = record.isStored && publication.offset > 0
         ids.append(epoch: record.epoch, offset: publication.offset, isStored: isStored, to: &id)
         self.id = id
+    }
+
+    /// A table that lacks a change would stay wrong.
+    private static func isSkippable(_ publication: Publication, above limit: Int) -> Bool {
+        let body = decode(publication)
+        return body.payload.count > limit && body.key == nil
     }
 
     /// Converts a publication to the form in pushes and replies of the Centrifugo protocol.
@@ -137,6 +148,7 @@ struct EncodedPublication {
     }
 
     private func encoded(as form: PublicationForm) -> OutboundFrame {
+        if isSkipped { return notice(as: form) }
         if form == .plain {
             var body = EncodedPublication.decode(publication)
             if let sender = body.sender, body.isJSON {
@@ -152,10 +164,32 @@ struct EncodedPublication {
         }
     }
 
+    private func notice(as form: PublicationForm) -> OutboundFrame {
+        let (name, offset, reason) = (record.name, publication.offset, "too_large")
+        return make(form == .plain ? .text : form.format.opcode) { out in
+            switch (form == .plain, isStored) {
+            case (true, true): PlainNotice.appendGap(from: offset, to: offset, room: name, to: &out)
+            case (true, false): PlainNotice.appendDropped(count: 1, room: name, to: &out)
+            case (false, true):
+                PushEncoder.appendGap(
+                    channel: name,
+                    epoch: record.epoch,
+                    first: offset,
+                    last: offset,
+                    reason: reason,
+                    as: form.format,
+                    to: &out
+                )
+            case (false, false):
+                PushEncoder.appendDropped(channel: name, count: 1, reason: reason, as: form.format, to: &out)
+            }
+        }
+    }
+
     /// Returns the compressed frame, or the original if compression gains nothing. Binary payloads are not compressed:
     /// most of them already are (images, sound), and a failed attempt costs as much as a successful one.
     private func deflated(_ frame: OutboundFrame) -> OutboundFrame {
-        guard let deflater else { return frame }
+        guard let deflater, !isSkipped else { return frame }
         let body = EncodedPublication.decode(publication)
         guard body.isJSON || PayloadForm.classifyOpaque(body.payload) == .text,
             let bytes = frame.bytes.withUnsafeBytes({ FrameWriter.deflated($0, by: deflater) })
@@ -167,7 +201,7 @@ struct EncodedPublication {
 
     private func make(_ opcode: Opcode, _ body: (inout [UInt8]) -> Void) -> OutboundFrame {
         var bytes: [UInt8] = []
-        let hint = publication.body.count + record.name.count + 96
+        let hint = (isSkipped ? 0 : publication.body.count) + record.name.count + 96
         bytes.reserveCapacity(hint + FrameWriter.maxHeaderSize)
         FrameWriter.append(opcode, lengthHint: hint, to: &bytes, body: body)
         return OutboundFrame(
