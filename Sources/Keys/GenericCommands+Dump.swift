@@ -44,7 +44,7 @@ extension Keyspace {
         guard RedisDump.isIntact(call[3], level: level) else {
             throw .message("ERR DUMP payload version or checksum are wrong")
         }
-        let value = try RedisDump.decode(call[3], configuration, seed: containerSeed, level: level)
+        let value = try RedisDump.decode(call[3], streamConfiguration, seed: containerSeed, level: level)
         let isRemoved = remove(database, key)
         let (deadline, overflow) = time.addingReportingOverflow(isAbsolute || time == 0 ? 0 : now)
         if deadline != 0, overflow || deadline <= now {

@@ -31,7 +31,7 @@ package final class KeyCommands: Sendable {
         let isContainer: Bool
     }
 
-    package static let all = KeyCommands(Command.onKeys, newestLevel: 3)
+    package static let all = KeyCommands(Command.onKeys, newestLevel: 4)
 
     /// The newest feature level whose rules the program can follow. A log that needs a newer one stops the program.
     ///
@@ -41,6 +41,7 @@ package final class KeyCommands: Sendable {
     ///   a stream gets NOGROUP when the stream is deleted. Cursors in the log are short.
     /// - 3: Scripts can call CLUSTER KEYSLOT, SLOWLOG and WAIT, tell monitors what they call, and keep to the sizes
     ///   that channels take. XCLAIM counts entries as Redis's replicas have to.
+    /// - 4: A node of a stream has 4,096 entries at most, whatever the configuration says.
     package let newestLevel: UInt16
     let rows: ContiguousArray<Row>
     /// The records of the first rows. Hidden commands, which have none, come last.

@@ -26,9 +26,19 @@ extension Keyspace {
         if self.level < Keyspace.packingLevel, level >= Keyspace.packingLevel {
             for database in databases.indices { databases[database].olderCount = keyCount(database) }
         }
+        let hasSameCosts = self.level >= Keyspace.packingLevel
         self.level = level
+        guard !hasSameCosts else { return }
         for database in databases.indices { databases[database].expires.forgetNames() }
         keyBytes = databases.indices.reduce(0) { $0 + byteCount(of: $1) }
+    }
+
+    /// The configuration by which streams grow. A change of a node takes time in proportion to its entries, so a node
+    /// without a limit would make appends quadratic.
+    var streamConfiguration: KeyspaceConfiguration {
+        var bounded = configuration
+        if level >= 4, !(1...4096 ~= bounded.streamNodeMaxEntries) { bounded.streamNodeMaxEntries = 4096 }
+        return bounded
     }
 
     /// Counts the memory of a database key by key.

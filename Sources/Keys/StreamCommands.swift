@@ -412,7 +412,7 @@ extension Keyspace {
             guard size <= StreamCommands.entryBytesMax else {
                 throw .message("ERR Elements are too large to be stored")
             }
-            stream.append(id, words, keys.configuration)
+            stream.append(id, words, keys.streamConfiguration)
             return (id, options.trim.map { stream.trim($0) } ?? 0)
         }
         guard let added else { return reply.null() }
