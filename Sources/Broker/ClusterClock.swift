@@ -28,12 +28,17 @@ struct ClusterClock {
     private var own: Int64 = 0
     /// The lead of the agreed time. Nil while too few clocks are known.
     private(set) var lead: Int64?
+    /// By how many milliseconds the measurement of `lead` may be wrong.
+    private var leadError: Int64 = 0
     /// The clocks of a majority were known when `lead` was computed.
     private var isAgreed = false
     private let began: Instant
 
     /// A node that has heard no majority for this long uses the clocks that it knows.
     private static let patience = Interval.seconds(1)
+
+    /// By how much a reading of the clock may be out of date.
+    private static let readingLag = Interval.milliseconds(50)
 
     init(now: Instant) { began = now }
 
@@ -50,6 +55,8 @@ struct ClusterClock {
         guard sent > 0, sent <= now.nanoseconds else { return }
         // Nodes do not read the clock for every message, so a round trip may seem to take no time.
         let trip = now.nanoseconds - sent
+        // Far less than that means that one of the nodes was held up between reading its clock and using the reading.
+        guard held <= trip + trip / 1000 + ClusterClock.readingLag.nanoseconds else { return }
         let halfWay = Int64(clamping: (trip > held ? trip - held : 0) / 2_000_000)
         let estimate = Estimate(
             node: node,
@@ -80,12 +87,17 @@ struct ClusterClock {
         let last = isAgreed ? lead ?? low : low
         isAgreed = isMajority
         lead = (low &- last).magnitude <= (high &- last).magnitude ? low : high
+        leadError = lead == own ? 0 : peers.first { $0.lead == lead }?.error ?? 0
     }
 
     /// Returns the milliseconds that each known clock is ahead of the agreed time. This node's own clock is first.
+    /// A difference that slow round trips could explain, as on an overloaded node, counts as none.
     func skews(of node: NodeID) -> [(node: NodeID, milliseconds: Int64)] {
         guard let lead else { return [] }
-        return [(node, own &- lead)] + peers.map { ($0.node, $0.lead &- lead) }
+        func skew(_ other: Int64, error: Int64) -> Int64 {
+            (other &- lead).magnitude > UInt64(error + leadError) ? other &- lead : 0
+        }
+        return [(node, skew(own, error: 0))] + peers.map { ($0.node, skew($0.lead, error: $0.error)) }
     }
 }
 

@@ -158,7 +158,10 @@ final class ShardRuntime: @unchecked Sendable {
         switch message {
         case .peerUp(let peer): broker.onPeerUp(peer)
         case .peerDown(let peer): broker.onPeerDown(peer)
-        case .peer(let peer, let message): broker.onPeerMessage(from: peer, message)
+        case .peer(let peer, let message):
+            // Clocks are compared by the time of arrival, and a busy loop has last read its own long ago.
+            if case .pulse = message { broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine()) }
+            broker.onPeerMessage(from: peer, message)
         case .heard(let peer): broker.onPeerHeard(peer)
         case .shard(let message): broker.onShardMessage(message)
         case .appended(let ticket, let error): appended(ticket, error)
