@@ -94,6 +94,8 @@ extension Broker {
 
     package func cancel(ticket: UInt64, keyPartition: Int) {
         let partition = partition(ofKeys: keyPartition)
+        // Takes the same way as units, so that no later push overtakes it.
+        if let relay = context.relays[keys: partition] { return relay.cancel(ticket: ticket) }
         context.post(.cancelWait(partition, ticket: ticket), to: shard(of: partition))
     }
 

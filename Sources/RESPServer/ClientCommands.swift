@@ -20,7 +20,7 @@ extension RESPConnection {
         case "pause": pauseClients(arguments)
         case "unpause":
             shard.node.pause(nil, at: shard.now)
-            reply.ok()
+            acknowledgeWhenShardsKnow()
         case "caching": acknowledge(tracking.choose(word(arguments[2])))
         case "tracking": setTracking(arguments)
         case "trackinginfo": trackingInfo()
@@ -170,29 +170,33 @@ extension RESPConnection {
         let wanted = victims
         askShards { shard in
             var killed = 0
+            var tickets: [KeyTicket] = []
             for client in shard.orderedClients where client.isMeant(wanted) {
                 if client.id == me {
                     if wanted.skipsMe { continue }
                 } else {
+                    if let ticket = client.pipeline.ticket { tickets.append(ticket) }
                     client.close()
                 }
                 killed += 1
             }
             shard.finishInput()
-            return killed
-        } then: { counts in
-            let killed = counts.reduce(0, +)
-            if isOld {
-                if killed > 0 { self.reply.ok() } else { self.fail("ERR No such client") }
-            } else {
-                self.reply.integer(killed)
+            return (killed: killed, tickets: tickets)
+        } then: { answers in
+            self.awaitEnd(of: answers.flatMap(\.tickets)) {
+                let killed = answers.reduce(0) { $0 + $1.killed }
+                if isOld {
+                    if killed > 0 { self.reply.ok() } else { self.fail("ERR No such client") }
+                } else {
+                    self.reply.integer(killed)
+                }
+                // This connection gets its reply before it closes.
+                if !wanted.skipsMe, self.isMeant(wanted) {
+                    self.flushReply()
+                    self.finish()
+                }
+                self.completeCommand()
             }
-            // This connection gets its reply before it closes.
-            if !wanted.skipsMe, self.isMeant(wanted) {
-                self.flushReply()
-                self.finish()
-            }
-            self.completeCommand()
         }
     }
 
@@ -317,6 +321,6 @@ extension RESPConnection {
         guard milliseconds >= 0 else { return fail("ERR timeout is negative") }
         let interval = Interval.milliseconds(UInt64(min(milliseconds, 1 << 40)))
         shard.node.pause(RESPNode.Pause(until: shard.now + interval, isAll: isAll), at: shard.now)
-        reply.ok()
+        acknowledgeWhenShardsKnow()
     }
 }

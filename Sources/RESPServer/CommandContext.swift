@@ -73,6 +73,9 @@ struct CommandContext {
         connection.askShards(query, then: done)
     }
 
+    /// Answers with OK when the command's change has reached all shards of the node.
+    func acknowledgeWhenShardsKnow() { connection.acknowledgeWhenShardsKnow() }
+
     /// Asks the cluster about channels. The command is completed after `write`.
     func askChannels(_ query: ChannelQuery, _ write: @escaping (ChannelReply) -> Void) {
         connection.askChannels(query, write)

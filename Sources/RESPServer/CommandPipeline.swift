@@ -169,6 +169,15 @@ struct CommandPipeline {
         builder.isFull(for: command.ranges, budget)
     }
 
+    /// The work of the command that was just gathered can grow with the data.
+    mutating func noteMayBeSlow() { builder.mayBeSlow = true }
+
+    /// True if the gathered unit may be slow, and sending it early costs the pipeline no round trip.
+    @inline(__always)
+    func shouldEndUnit(_ budget: FlightBudget) -> Bool {
+        builder.mayBeSlow && isGathering && (!builder.isReadOnly || writes > 0) && units.count < budget.units / 2
+    }
+
     /// `ticket` is 0 unless the unit is for a command that may block. `room` is the expected size in bytes.
     mutating func beginUnit(partition: Int, ticket: UInt64, isRESP3: Bool, room: Int) {
         // Commands on two partitions only take effect in order if the first is answered before the second is sent.

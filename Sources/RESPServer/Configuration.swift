@@ -325,18 +325,17 @@ extension CommandContext {
         }
         guard !keyspace.isEmpty else {
             apply(own)
-            return reply.ok()
+            return acknowledgeWhenShardsKnow()
         }
         let unit = unit([Array(".configure".utf8)] + keyspace)
         ask(Array(0..<face.keyPartitions), unit, isReadOnly: false) { replies in
             if let error = replies.first(where: { $0.first == UInt8(ascii: "-") }) {
                 self.reply.raw(error)
-            } else {
-                self.apply(own)
-                self.applyToParser(keyspace)
-                self.reply.ok()
+                return self.completeCommand()
             }
-            self.completeCommand()
+            self.apply(own)
+            self.applyToParser(keyspace)
+            self.acknowledgeWhenShardsKnow()
         }
     }
 

@@ -48,18 +48,26 @@ extension RESPConnection {
         pipeline.wait(for: .users)
         shard.node.changeUsers(from: shard, changes, revision: shard.users.revision) { outcome in
             if case .done = outcome { self.audit(changes) }
-            guard self.isOpen else { return }
-            self.pipeline.endWait()
-            switch outcome {
-            case .done: done(changes.count)
-            case .outdated: self.changeUsers(change, done: done)
-            case .failed(let reason): self.fail("ERR \(reason)")
+            self.shard.node.gatherAfterChanges(from: self.shard, { $0.ticketsOfRemovedUsers }) { tickets in
+                self.awaitEnd(of: Array(tickets.joined())) {
+                    guard self.isOpen else { return }
+                    self.pipeline.endWait()
+                    switch outcome {
+                    case .done: done(changes.count)
+                    case .outdated: self.changeUsers(change, done: done)
+                    case .failed(let reason): self.fail("ERR \(reason)")
+                    }
+                    self.completeChangeOfUsers()
+                }
             }
-            if case .users = self.pipeline.awaited { return }
-            self.completeCommand()
-            // The client may have removed or changed its own user.
-            if self.shard.users[self.user.name] == nil { self.finish() } else { self.follow(self.shard.users) }
         }
+    }
+
+    private func completeChangeOfUsers() {
+        if case .users = pipeline.awaited { return }
+        completeCommand()
+        // The client may have removed or changed its own user.
+        if shard.users[user.name] == nil { finish() } else { follow(shard.users) }
     }
 
     private func audit(_ changes: [RESPUserChange]) {

@@ -36,6 +36,11 @@ extension RESPConnection {
             sendUnit()
             guard pipeline.admitUnit() else { return false }
         }
+        // All commands of a unit have the same time, so a time to live would run out during a slow one before it.
+        if pipeline.shouldEndUnit(shard.budget), row.setsDeadline(argumentCount: command.ranges.count) {
+            sendUnit()
+            guard pipeline.admitUnit() else { return false }
+        }
         if !pipeline.isGathering {
             // Reserves memory for all of the remaining input, because most of it goes into this unit.
             let ticket = mayBlock ? shard.broker.nextTicket() : 0
@@ -48,6 +53,7 @@ extension RESPConnection {
         } else {
             pipeline.gather(command, database: client.database, writes: writes)
         }
+        if row.mayBeSlow { pipeline.noteMayBeSlow() }
         if tracking.isOn {
             rememberReads(command.row, command.arguments)
             forgetChoice(command.row)
@@ -184,7 +190,12 @@ extension RESPConnection {
         if error == .noRoom { return RESPConnection.noRoom }
         if error == .noMemory { return "OOM command not allowed: the memory of a node that keeps these keys is full" }
         // Clients try again after these errors.
-        let why = error == .busy ? "too much is in flight" : "no quorum for these keys"
+        let why =
+            switch error {
+            case .busy: "too much is in flight"
+            case .timeout: "timeout: the owner of these keys is held up, probably by slow commands (see SLOWLOG)"
+            default: "no quorum for these keys"
+            }
         return face.kind == .cluster
             ? "CLUSTERDOWN The cluster is down: \(why), nothing was done" : "LOADING \(why), nothing was done"
     }
@@ -282,6 +293,24 @@ extension RESPConnection {
     ) {
         pipeline.wait(for: .shards)
         shard.node.gather(from: shard, query, done)
+    }
+
+    /// Answers the current command with OK when its change has reached all shards of the node.
+    func acknowledgeWhenShardsKnow(then finish: @escaping () -> Void = {}) {
+        pipeline.wait(for: .shards)
+        shard.node.gatherAfterChanges(from: shard, { _ in }) { _ in
+            finish()
+            self.reply.ok()
+            self.completeCommand()
+        }
+    }
+
+    /// The current command has closed blocked clients, and waits until the key partitions have ended their waits.
+    /// Otherwise a push that follows it, at whichever node, could be popped for one of them.
+    func awaitEnd(of tickets: [KeyTicket], then done: @escaping () -> Void) {
+        guard !tickets.isEmpty, isOpen else { return done() }
+        let unit = KeyUnit(kind: .cancel, tickets: tickets.prefix(KeyUnit.itemsMax).map(\.number))
+        ask(Set(tickets.map(\.partition)).sorted(), unit.encoded(), isReadOnly: false, isLenient: true) { _ in done() }
     }
 
     /// Encodes a unit of one command.

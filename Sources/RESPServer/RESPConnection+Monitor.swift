@@ -7,9 +7,13 @@ extension RESPConnection {
     func monitor() {
         if mixedTransaction != nil || transaction.isOpen { return fail("ERR MONITOR isn't allowed in a transaction") }
         guard !client.has(.monitor) else { return reply.ok() }
-        client.turn(.monitor, on: true)
-        shard.joinMonitors(self)
-        reply.ok()
+        // All shards report their commands before the client gets OK, and it sees none of them before that.
+        shard.node.monitorsChanged(by: 1)
+        acknowledgeWhenShardsKnow { [self] in
+            guard isOpen else { return shard.node.monitorsChanged(by: -1) }
+            client.turn(.monitor, on: true)
+            shard.joinMonitors(self)
+        }
     }
 
     /// Shows a command to the monitors of the node. Administrative commands are not shown, as in Redis.
@@ -58,10 +62,7 @@ extension RESPConnection {
 }
 
 extension RESPEdge {
-    func joinMonitors(_ connection: RESPConnection) {
-        monitors.append(connection)
-        node.monitorsChanged(by: 1)
-    }
+    func joinMonitors(_ connection: RESPConnection) { monitors.append(connection) }
 
     func leaveMonitors(_ connection: RESPConnection) {
         monitors.removeAll { $0 === connection }

@@ -23,6 +23,8 @@ package final class RESPEdge: @unchecked Sendable {
     package private(set) var isStopping = false
     package internal(set) var settings: RESPSettings
     private(set) var users: UserTable
+    /// The blocked commands of the clients that the last change of users has closed.
+    private(set) var ticketsOfRemovedUsers: [KeyTicket] = []
     /// The arguments that tell a script the sizes that channels take. Empty if there are no limits.
     let scriptLimits: [[UInt8]]
 
@@ -218,6 +220,7 @@ package final class RESPEdge: @unchecked Sendable {
         users.apply(changes, revision: revision)
         // Nearly all clients keep their users.
         let others = clients.values.filter { users[$0.client.user.name] !== $0.client.user }
+        ticketsOfRemovedUsers = others.filter { users[$0.client.user.name] == nil }.compactMap(\.pipeline.ticket)
         for connection in others.sorted(by: { $0.id < $1.id }) { connection.follow(users) }
         finishInput()
     }

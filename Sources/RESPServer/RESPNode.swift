@@ -88,6 +88,16 @@ package final class RESPNode: Sendable {
         }
     }
 
+    /// Like `gather`, but every shard, `origin` too, first does what it has been told so far.
+    func gatherAfterChanges<Answer: Sendable>(
+        from origin: RESPEdge,
+        _ query: @escaping @Sendable (RESPEdge) -> Answer,
+        _ done: @escaping ([Answer]) -> Void
+    ) {
+        let own = Answers<Void>(count: 1) { _ in self.gather(from: origin, query, done) }
+        origin.loop.execute { own.add(0, ()) }
+    }
+
     /// Confined to the loop of the shard that asks.
     private final class Answers<Answer>: @unchecked Sendable {
         private var answers: [Answer?]
@@ -123,7 +133,8 @@ package final class RESPNode: Sendable {
             if shard === origin {
                 shard.settings = settings
             } else {
-                shard.loop.execute { shard.settings = settings }
+                // Two shards may change the settings at the same time, so each takes the newest ones.
+                shard.loop.execute { shard.settings = self.settings }
             }
         }
     }
@@ -188,15 +199,15 @@ package final class RESPNode: Sendable {
 
     /// If there is a pause already, the later end and the stricter kind count, as in Redis.
     func pause(_ pause: Pause?, at now: Instant) {
-        let (effective, shards) = state.withLock { state -> (Pause?, [RESPEdge]) in
+        let shards = state.withLock { state in
             if let pause, let known = state.pause, known.until > now {
                 state.pause = Pause(until: max(known.until, pause.until), isAll: known.isAll || pause.isAll)
             } else {
                 state.pause = pause
             }
-            return (state.pause, state.shards)
+            return state.shards
         }
-        for shard in shards { shard.loop.execute { shard.pauseChanged(effective) } }
+        for shard in shards { shard.loop.execute { shard.pauseChanged(self.pause) } }
     }
 
     /// Tells the shards whether there are monitors, so that they only look for them then.

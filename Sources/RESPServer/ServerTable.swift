@@ -10,6 +10,12 @@ final class ServerTable: Sendable {
         private(set) var traits: Traits
         /// True if the argument after the name is always the only key.
         let hasOneKey: Bool
+        /// Its work can grow with the data.
+        let mayBeSlow: Bool
+        /// With so many arguments or more, it may set a deadline that is relative to the present.
+        private let deadlineArguments: UInt8?
+
+        func setsDeadline(argumentCount count: Int) -> Bool { deadlineArguments.map { count >= $0 } ?? false }
 
         /// Returns true if the command takes this number of arguments. The name counts as one.
         func accepts(argumentCount count: Int) -> Bool { arity >= 0 ? count == arity : count >= -arity }
@@ -168,6 +174,13 @@ extension ServerTable.Row {
     fileprivate init(_ command: Command, _ own: ServerCommand?) {
         arity = command.arity
         flags = command.flags
+        mayBeSlow = Array(command.name.utf8).withUnsafeBytes(KeyUnit.mayBeSlow)
+        deadlineArguments =
+            switch command.name {
+            case "set": 5
+            case "setex", "psetex", "getex", "expire", "pexpire", "hexpire", "hpexpire", "restore": 3
+            default: nil
+            }
         use =
             switch command.group {
             case .pubsub: .pubsub

@@ -43,6 +43,8 @@ struct UnitBuilder {
     private(set) var isReadOnly = true
     /// A script of the unit has brought the limits of channels, which hold for the later ones too.
     private(set) var hasLimits = false
+    /// The work of one of its commands can grow with the data.
+    var mayBeSlow = false
 
     var isEmpty: Bool { writer == nil }
 
@@ -64,6 +66,7 @@ struct UnitBuilder {
         self.ticket = ticket
         isReadOnly = ticket == 0
         hasLimits = false
+        mayBeSlow = false
     }
 
     /// `rules` go before the arguments of a script.
