@@ -40,6 +40,12 @@ package struct ProductionReport {
                 "any reader can move a shared cursor, so that workers miss messages. List the workers' roles"
             )
         }
+        if configuration.mode != .redis, configuration.limits.cursorsPerUser == 0 {
+            add("limits.cursors_per_user", "one user can use up the cursors of a room. Set it, e.g. to 100")
+        }
+        if configuration.mode != .redis, configuration.limits.roomsPerUser == 0 {
+            add("limits.rooms_per_user", "one user can use up limits.rooms_per_partition. Set it, e.g. to 1000")
+        }
         if configuration.admin.roomMetrics > 0 {
             add("admin.room_metrics", "/metrics names the largest rooms without a password. Set it to 0")
         }
