@@ -1,4 +1,5 @@
 import DequeModule
+import Hubs
 import Keys
 import PeerProtocol
 import Primitives
@@ -11,20 +12,37 @@ extension Broker {
         replica.raft.advance(to: now)
         if replica.raft.role == .leader { replica.owner?.propose() }
         if replica.raft.postponeApplying(ofAtLeast: settings.longApplyBytes) { postponedReplicas.append(replica) }
+        if pauseIfOverBudget(replica) { context.skippedReplicas.append(replica) }
         while replica.raft.takeReadyIfAny(into: &replica.ready) {
             process(replica)
+            if pauseIfOverBudget(replica) { postponedReplicas.append(replica) }
             // A commit makes room for the commands gathered in the meantime.
             if replica.raft.role == .leader { replica.owner?.propose() }
         }
         if replica.group != .control, !replica.isFaulty { replica.saver.consider() }
     }
 
+    /// Returns true if the replica has entries to apply, which now wait for a later turn.
+    private func pauseIfOverBudget(_ replica: Replica) -> Bool {
+        !hub.budget.allows(.applying) && replica.group != .control && replica.raft.pauseApplying()
+    }
+
     /// True if work waits for `resumeApplying`, which should be called as soon as the outbox has been sent.
-    package var hasPostponed: Bool { !postponedReplicas.isEmpty || !tableBacklogs.isEmpty }
+    package var hasPostponed: Bool {
+        !postponedReplicas.isEmpty || !context.skippedReplicas.isEmpty || !tableBacklogs.isEmpty || hub.budget.needsTurn
+    }
 
     /// Lets the next `settle` apply the entries that have given way to the writes of the last one, and enters a few
     /// changes into a table: not all, because an acknowledgement or a new command should not wait for them.
+    /// Call it once per turn, because it renews the budget.
     package func resumeApplying() {
+        hub.budget.renewForTurn()
+        if !context.skippedReplicas.isEmpty {
+            // They go first, so that a busy partition cannot use up every turn's budget.
+            for replica in context.skippedReplicas { replica.raft.resumeApplying() }
+            context.markedReplicas.insert(contentsOf: context.skippedReplicas, at: 0)
+            context.skippedReplicas.removeAll(keepingCapacity: true)
+        }
         if let owner = tableBacklogs.popFirst() {
             owner.withState { $0.reduceTableBacklog() }
             if owner.withState({ $0.hasTableBacklog }) { tableBacklogs.append(owner) }
@@ -245,8 +263,16 @@ extension Broker {
             switch replica.kind {
             case .control: try applyControl(entry)
             case .rooms(let owner):
+                let before = owner.effects.count + owner.withState { $0.roomVisits }
                 try owner.state.apply(index: entry.index, data: entry.data, into: &owner.effects)
-            case .keys(let owner): try owner.apply(entry)
+                let steps = owner.effects.count + owner.withState { $0.roomVisits } - before
+                hub.budget.spend(steps + WorkBudget.units(bytes: entry.data.count), on: .applying)
+            case .keys(let owner):
+                let before = owner.withState { $0.keyspace.version }
+                try owner.apply(entry)
+                // The version counts changes, expired keys among them. It jumps when a new owner takes over.
+                let changes = UInt16(clamping: owner.withState { $0.keyspace.version } &- before)
+                hub.budget.spend(Int(changes) / 4, on: .applying)
             }
         }
     }

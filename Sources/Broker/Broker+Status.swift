@@ -71,6 +71,8 @@ package struct BrokerStatus: Sendable {
     package var presenceMembers: Int
     /// The scheduled messages of the partitions that this shard owns.
     package var scheduledMessages: Int
+    /// Those of them that are due, but whose rooms cannot be created.
+    package var blockedMessages: Int
     /// The size of the largest sum of tables in one of this shard's partitions.
     package var largestTables: Int
     /// Gaps that subscribers were told about.
@@ -149,6 +151,7 @@ extension Broker {
             sessions: hub.sessionCount,
             presenceMembers: presenceMembers,
             scheduledMessages: context.replicas.all.reduce(0) { $0 + ($1.roomOwner?.scheduledCount ?? 0) },
+            blockedMessages: context.replicas.all.reduce(0) { $0 + ($1.roomOwner?.blockedCount ?? 0) },
             largestTables: context.replicas.all.reduce(0) { max($0, $1.roomOwner?.withState { $0.tableBytes } ?? 0) },
             gapsAnnounced: hub.gapsAnnounced,
             counters: counters,

@@ -169,6 +169,8 @@ package struct BrokerSettings: Sendable {
     package var snapshotChunkBytes = 512 << 10
     /// How often the leader of a group compares its replicas. Less often if the state is large.
     package var comparisonInterval = Interval.seconds(60)
+    /// How often a comparison reads the whole logs, and not only their new entries.
+    package var scrubInterval = Interval.seconds(24 * 3600)
     /// Bytes of logs that this shard reads per second for comparisons.
     package var comparisonRate = 8 << 20
     /// How often a relay asks for the results of its open tickets, in case an answer was lost.
@@ -259,6 +261,8 @@ extension BrokerSettings {
         guard let partition = group.partition else { return controlRaft }
         var raft = dataRaft
         raft.deferral = Int(partition.rawValue) < partitions ? .commits : .entries
+        // The budget of a turn is checked between two such batches.
+        raft.maxCommittedBytesPerReady = min(raft.maxCommittedBytesPerReady, 256 << 10)
         raft.leasePromise = leasePromise
         raft.breaksPromises = planted == .breakPromise
         return raft

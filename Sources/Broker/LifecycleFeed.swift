@@ -22,8 +22,8 @@ struct LifecycleFeed {
         case other
     }
 
-    /// The most events that are on their way to the log together.
-    private static let batchMax = 1024
+    /// The most events that are on their way to the log together. They are made, and applied, in a single turn.
+    private static let batchMax = 512
     private static let look = Interval.milliseconds(200)
     private static let check = Interval.seconds(1)
 
@@ -88,7 +88,8 @@ struct LifecycleFeed {
         let holds = TableTerms.Condition.unchanged(LifecycleEvents.key(of: node), offset: lease.offset)
         var requests: [Request] = []
         var bytes = 0
-        for visit in queue.prefix(LifecycleFeed.batchMax) where bytes < 512 << 10 {
+        for visit in queue.prefix(LifecycleFeed.batchMax)
+        where bytes < 512 << 10 && requests.count < LifecycleFeed.batchMax {
             bytes += visit.details.count
             requests.append(send(events.command(for: visit, at: node, holds), for: .event))
             guard let room = visit.room else { continue }

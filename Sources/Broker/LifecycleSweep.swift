@@ -15,7 +15,7 @@ struct LifecycleSweep {
         var after: [UInt8]?
     }
 
-    private static let rowsPerStep = 2048
+    private static let rowsPerStep = 512
     private static let interval = Interval.milliseconds(100)
 
     let events: LifecycleEvents

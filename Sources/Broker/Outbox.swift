@@ -195,6 +195,8 @@ package enum BrokerEvent: Sendable {
     /// This node's clock differs from the cluster's time by this much. Positive if it is ahead.
     case clockWrong(milliseconds: Int64)
     case clockRight
+    /// Scheduled messages are due, but the partition has too many rooms to create theirs.
+    case scheduleBlocked(PartitionID)
 }
 
 /// Why a node was refused when it asked to join.

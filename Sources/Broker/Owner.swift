@@ -121,6 +121,8 @@ class Owner {
     /// Queues a complete entry behind those that already wait.
     final func enqueue(_ entry: [UInt8]) { queued.append(entry) }
     final var hasQueued: Bool { !queued.isEmpty }
+    /// The entry that will contain the last command gathered so far, unless Raft writes entries of its own first.
+    final var lastGatheredIndex: LogIndex { replica.raft.lastIndex + LogIndex(queued.count + (hasBatch ? 1 : 0)) }
 
     /// Call it before a command is gathered. An entry has the time of its first command, so it only takes further ones
     /// for a moment. Otherwise a lock of 2 s that is taken at the end of a disk's stall of 1 s would live for 1 s.

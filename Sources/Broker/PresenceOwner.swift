@@ -1,3 +1,4 @@
+import Hubs
 import PeerProtocol
 import Primitives
 import Rooms
@@ -161,11 +162,27 @@ final class PresenceOwner {
         announce(.left(room, id: id), in: room)
     }
 
+    /// A lost node has members in all partitions, so they leave within the shard's budget.
     private func removeMembers(namedIn calls: Range<UInt64>) {
-        let gone = rosters.map { (room: $0.key, ids: $0.value.ids(namedIn: calls)) }.filter { !$0.ids.isEmpty }
-        for (room, ids) in gone.sorted(by: { RoomName.precedes($0.room, $1.room) }) {
-            for id in ids { remove(id, from: room) }
+        context.hub.budget.perform(.timers) { [weak self] units in
+            guard let self else { return 0 }
+            let gone = rosters.map { (room: $0.key, ids: $0.value.ids(namedIn: calls)) }.filter { !$0.ids.isEmpty }
+                .sorted { RoomName.precedes($0.room, $1.room) }.flatMap { room, ids in ids.map { (room, $0) } }
+            return rosters.count / 4 + memberCount / 64 + remove(gone[...], namedIn: calls, limit: units)
         }
+    }
+
+    /// Removes `limit` members now and the others later. Returns the units of work.
+    private func remove(_ gone: ArraySlice<(RoomName, UInt64)>, namedIn calls: Range<UInt64>, limit: Int) -> Int {
+        // The node may have come back and named the member again.
+        for (room, id) in gone.prefix(limit) where rosters[room]?.call(of: id).map(calls.contains) == true {
+            remove(id, from: room)
+        }
+        guard gone.count > limit else { return gone.count }
+        context.hub.budget.enqueue(.timers) { [weak self] units in
+            self?.remove(gone.dropFirst(limit), namedIn: calls, limit: units) ?? 0
+        }
+        return limit
     }
 
     // MARK: News

@@ -10,6 +10,7 @@ import Rooms
 /// The leader of a group asks all replicas for a digest at the same index, again and again. If the group is idle, its
 /// newest index will do. Otherwise the leader puts a mark into the log, and replicas digest their state when they pass
 /// it. A replica that differs from a majority is damaged, and gives up the leadership if it has it.
+/// `ComparisonProgress` says which part of the log is read.
 package final class ReplicaComparison {
     /// One comparison of a group's replicas.
     private struct Round {
@@ -26,6 +27,7 @@ package final class ReplicaComparison {
         var round: Round?
         /// The highest first entry of the replicas' logs in the last round. What is below is not needed any more.
         var first: LogIndex = 0
+        var progress = ComparisonProgress()
         /// The group was not idle when it was last asked without a mark.
         var needsMark = false
         /// Replicas differ, and no majority says which of them are right.
@@ -95,7 +97,19 @@ package final class ReplicaComparison {
         let voters = membership.voters.filter(context.isHeard)
         guard replica.raft.hasCommittedInTerm, !membership.isJoint, voters.count > 1, replica.raft.transferringTo == nil
         else { return }
-        let first = max(rows[row].first, replica.raft.firstIndex)
+        let witnesses = voters.map { node in
+            ComparisonProgress.Witness(node: node, since: context.peers.first { $0.id == node }?.upSince ?? .zero)
+        }
+        let start = rows[row].progress.start(
+            among: witnesses,
+            at: context.now,
+            fullInterval: context.settings.scrubInterval
+        )
+        guard start <= replica.raft.lastIndex else {
+            rows[row].next = context.now + context.settings.comparisonInterval
+            return
+        }
+        let first = max(rows[row].first, replica.raft.firstIndex, start)
         var round = Round(
             term: replica.raft.term,
             index: replica.raft.lastIndex,
@@ -184,6 +198,9 @@ package final class ReplicaComparison {
         rows[row].first = round.digests.map(\.digest.first).max() ?? 0
         let voters = replica.raft.membership.voters.count
         let verdict = ReplicaComparison.verdict(round.digests, voters: voters)
+        if verdict == Verdict(), round.digests.count == round.voters.count {
+            rows[row].progress.foundEqual(upTo: round.index)
+        }
         if verdict.isUnclear { rows[row].next = context.now + .seconds(1) }
         if verdict.isOpen, !rows[row].isOpen {
             let nodes = round.digests.map(\.node)
@@ -216,7 +233,7 @@ package final class ReplicaComparison {
         let size =
             switch replica.kind {
             case .control: 0
-            case .rooms(let owner): owner.withState { $0.roomCount >> 12 }
+            case .rooms(let owner): owner.withState { ($0.roomCount + $0.scheduledCount) >> 12 + $0.tableBytes >> 24 }
             case .keys(let owner): owner.withState { $0.keyspace.keyBytes >> 28 }
             }
         return context.settings.comparisonInterval * UInt64(1 + size)

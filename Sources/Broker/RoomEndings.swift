@@ -70,7 +70,7 @@ struct RoomEndings {
             && (isPressing || now - lastEnd >= .seconds(1))
     }
 
-    /// Returns the commands that end the rooms which are due.
+    /// Returns the commands that end the rooms which are due, and how many rooms were looked at.
     mutating func next(
         _ state: inout PartitionState,
         _ audience: Audience,
@@ -78,7 +78,7 @@ struct RoomEndings {
         time: Timestamp,
         at now: Instant,
         _ settings: BrokerSettings
-    ) -> [Command] {
+    ) -> (commands: [Command], visited: Int) {
         let patience = settings.vacancy.nanoseconds / 1_000_000
         let since = isPressing ? time : time - min(time, patience)
         var names = state.vacantRooms(since: since, limit: RoomEndings.most)
@@ -91,7 +91,7 @@ struct RoomEndings {
                 over.append(name)
             }
         }
-        guard !over.isEmpty else { return [] }
+        guard !over.isEmpty else { return ([], names.count) }
         ending = Set(over)
         lastEnd = now
         if state.era >= nextTelling {
@@ -109,6 +109,6 @@ struct RoomEndings {
             rest = rest.dropFirst(RoomEndings.most)
         }
         commands.append(Command(ending: over, told: Array(rest)))
-        return commands
+        return (commands, commands.reduce(names.count) { $0 + $1.told.count })
     }
 }

@@ -24,6 +24,13 @@ final class RoomOwner: Owner {
     var histories = HistoryReads()
     private var endings = RoomEndings()
     private var sweep = SweepSchedule()
+    private let releasing = PacedTask(.timers)
+    private let tableKeeping = PacedTask(.timers)
+    private let expiring = PacedTask(.cleanup)
+    private let ending = PacedTask(.cleanup)
+    /// The last step of expiry has not reached all rooms that were due.
+    private var hasMoreExpired = false
+    private var nextBlockedWarning = Instant.zero
     /// The epochs' seed when this leader was elected in doubt. It does not serve before there are new epochs, because
     /// clients may know messages that are lost, at offsets that are used again.
     private var outdated: (term: Term, seed: UInt64)?
@@ -93,6 +100,13 @@ final class RoomOwner: Owner {
         presence?.linkWasLost(to: node)
     }
 
+    /// Runs a job within the shard's budget, unless this ownership has ended by then.
+    private func perform(_ share: WorkBudget.Share, _ job: @escaping () -> Int) {
+        context.hub.budget.perform(share) { [self, replica, term] _ in
+            !replica.isRemoved && isServing && self.term == term ? job() : 0
+        }
+    }
+
     // MARK: Proposing
 
     override var hasBatch: Bool { batch != nil }
@@ -111,12 +125,18 @@ final class RoomOwner: Owner {
         replica.mark()
     }
 
-    override func writeEntry() { gather { $0.housekeeping() } }
+    override func writeEntry() { gather(addEmptyCommand) }
 
     override func emptyEntry() -> [UInt8] {
         var batch = CommandBatchWriter(timestamp: timeOfEntry())
-        batch.housekeeping()
+        addEmptyCommand(to: &batch)
         return batch.bytes
+    }
+
+    private var expiresInSteps: Bool { context.control.featureLevel >= 4 }
+
+    private func addEmptyCommand(to batch: inout CommandBatchWriter) {
+        if expiresInSteps { batch.expire(slots: []) } else { batch.housekeeping() }
     }
 
     // MARK: Publishing
@@ -266,32 +286,40 @@ final class RoomOwner: Owner {
             if context.hub.takesOrders { tables = TableKeeper(partition, context) }
             return
         }
-        for command in tables.next(&state, at: time) { gather { $0.change(command) } }
+        guard tables.hasOwnTables || withState({ $0.nextKeyExpiry }) ?? .max <= time else { return }
+        tableKeeping.request(for: self) { [self] units in
+            let commands = self.tables?.next(&state, at: time, units: units) ?? []
+            for command in commands { gather { $0.change(command) } }
+            return commands.reduce(0) { $0 + TableKeeper.cost + deliveryCost(of: $1) }
+        }
     }
 
     // MARK: Scheduled messages
 
-    /// The most that is released at one tick. Messages that are all due at midnight must not hold up the shard's other
-    /// partitions, nor fill the links to the followers.
-    private static let releases = (count: 2048, bytes: 1 << 20)
-
     var scheduledCount: Int { isServing ? state.scheduledCount : 0 }
+    var blockedCount: Int { withState { $0.blockedCount } }
 
-    /// Proposes the scheduled messages that are due, unless earlier entries still wait for Raft.
-    private func releaseDue() {
-        guard let due = withState({ $0.nextRelease }), !hasQueued else { return }
+    /// Proposes scheduled messages that are due, and returns the units of work.
+    private func release(limit: Int) -> Int {
         // An entry that is being gathered has its time already, and no message may get one before its own.
+        closeOldBatch()
         let time = batch?.timestamp ?? timeOfEntry()
-        guard due <= time else { return }
-        var (count, bytes) = (0, 0)
-        while count < RoomOwner.releases.count, bytes < RoomOwner.releases.bytes, let due = state.nextRelease,
-            let release = state.takeRelease(at: time)
-        {
+        let (releases, units) = state.takeReleases(at: time, limit: limit) { release, due in
             context.counters.scheduledLateness += time - min(time, due)
-            count += 1
-            bytes += release.command.body.count
-            gather { $0.release(release) }
+            return deliveryCost(of: release.command)
         }
+        for release in releases { gather { $0.release(release) } }
+        if blockedCount > 0, now >= nextBlockedWarning {
+            nextBlockedWarning = now + .seconds(600)
+            context.outbox.events.append(.scheduleBlocked(partition))
+        }
+        return units
+    }
+
+    /// The units of work that a message causes by its size and its subscribers.
+    private func deliveryCost(of command: PublishCommand) -> Int {
+        let size = WorkBudget.units(bytes: command.body.count)
+        return size + (1 + size) * audience.listeners(to: command.room).receivers / 64
     }
 
     // MARK: Reading
@@ -324,8 +352,11 @@ final class RoomOwner: Owner {
             switch read {
             case .history(let request): answer(request, to: node)
             case .table(let query, let token):
-                let page = state.page(query, at: max(state.now, context.wall))
-                context.send(.channelReply(partition, token: token, .table(page)), to: node)
+                perform(.replies) { [self] in
+                    let page = state.page(query, at: max(state.now, context.wall))
+                    context.send(.channelReply(partition, token: token, .table(page)), to: node)
+                    return WorkBudget.units(replying: page.publications)
+                }
             }
         }
     }
@@ -365,16 +396,14 @@ final class RoomOwner: Owner {
 
     override func housekeep() {
         presence?.tick()
-        if isServing, context.settings.publishesByItself {
-            releaseDue()
-            keepTables()
-        }
-        guard isServing, now >= nextCare else { return }
+        guard isServing, context.settings.publishesByItself else { return }
+        let time = timeOfEntry()
+        if withState({ $0.isReleaseDue(at: time) }) { releasing.request(for: self, step: release) }
+        keepTables()
+        if hasMoreExpired { expiring.request(for: self, step: expire) }
+        guard now >= nextCare else { return }
         nextCare = now + context.settings.raftTick
-        if mayHouseOver {
-            lastHousekeeping = now
-            gather { $0.housekeeping() }
-        }
+        if mayHouseOver { expiring.request(for: self, step: expire) }
         guard context.control.featureLevel >= 2 else { return }
         let (format, isCrowded) = withState { ($0.format, $0.isCrowded) }
         let newest = PartitionState.format(at: context.control.featureLevel)
@@ -384,8 +413,19 @@ final class RoomOwner: Owner {
             gather { $0.adopt(format: newest) }
             return
         }
-        endRooms(isPressing: isCrowded)
+        if endings.mayEnd(isPressing: isCrowded, at: now, context.settings) {
+            ending.request(for: self) { [self] _ in endRooms(isPressing: isCrowded) }
+        }
         if sweep.begin(&state, at: now, context.settings) { sweepOn(from: 0) }
+    }
+
+    /// Proposes to remove what has expired, and returns the units of work.
+    private func expire(limit: Int) -> Int {
+        lastHousekeeping = now
+        let (slots, units) = state.expiredSlots(at: timeOfEntry(), limit: limit)
+        hasMoreExpired = expiresInSteps && units >= limit
+        gather { if expiresInSteps { $0.expire(slots: slots) } else { $0.housekeeping() } }
+        return units
     }
 
     /// An idle partition writes no entries, and a crowded one does not wait for the interval.
@@ -405,12 +445,13 @@ final class RoomOwner: Owner {
         let mayFill = withState {
             $0.roomLimit - $0.roomCount < 2 * publishes && $0.format >= PartitionState.endingFormat
         }
-        if mayFill { endRooms(isPressing: true) }
+        if mayFill { context.hub.budget.spend(endRooms(isPressing: true), on: .cleanup) }
     }
 
-    private func endRooms(isPressing: Bool) {
-        guard endings.mayEnd(isPressing: isPressing, at: now, context.settings) else { return }
-        let commands = endings.next(
+    /// Returns the units of work.
+    private func endRooms(isPressing: Bool) -> Int {
+        guard endings.mayEnd(isPressing: isPressing, at: now, context.settings) else { return 0 }
+        let (commands, visited) = endings.next(
             &state,
             audience,
             isPressing: isPressing,
@@ -419,6 +460,7 @@ final class RoomOwner: Owner {
             context.settings
         )
         for command in commands { gather { $0.end(command.ending, told: command.told) } }
+        return visited
     }
 
     /// Returns false if the answer must wait, because the room may be about to end.
@@ -434,32 +476,49 @@ final class RoomOwner: Owner {
         guard state.logFloor >= upTo, state.logFloor <= end,
             let next = LogSweep(state, at: max(state.now, context.wall))
         else { return sweep.finish(isWhole: state.logFloor >= upTo) }
-        read(next, upTo: end, term: term)
+        read(next, upTo: end)
     }
 
-    private func read(_ next: LogSweep, upTo end: LogIndex, term: Term) {
-        context.read(replica, from: next.index, upTo: end, maxBytes: 512 << 10) { entries in
-            self.goOn(next, term: term, entries)
+    private func read(_ next: LogSweep, upTo end: LogIndex) {
+        context.read(replica, from: next.index, upTo: end, maxBytes: 512 << 10) { [self, term] entries in
+            if self.term == term { perform(.cleanup) { [self] in goOn(next, entries?[...]) } }
         }
     }
 
-    private func goOn(_ part: LogSweep, term: Term, _ entries: [Entry]?) {
-        guard isServing, self.term == term, let end = sweep.end else { return }
+    /// One step of a sweep ends with the entry in which it has reached this many messages, and a part likewise with
+    /// this many rooms.
+    private static let sweepStep = 2048
+
+    /// Returns the units of work.
+    private func goOn(_ begun: LogSweep, _ entries: ArraySlice<Entry>?) -> Int {
+        guard let end = sweep.end else { return 0 }
         // The log was cut in the meantime, or the disk failed. A later sweep tries again.
-        guard let entries, entries.first?.index == part.index else { return sweep.finish(isWhole: false) }
-        var part = part
+        guard var entries, entries.first?.index == begun.index else {
+            sweep.finish(isWhole: false)
+            return 0
+        }
+        var (part, bytes) = (begun, 0)
+        var isFull: Bool { part.bytes >= context.settings.moveBytes || part.roomCount >= RoomOwner.sweepStep }
         do throws(DecodeError) {
-            for entry in entries where part.bytes < context.settings.moveBytes {
+            while !isFull, part.visits - begun.visits < RoomOwner.sweepStep, let entry = entries.popFirst() {
                 try part.consume(entry, state)
+                bytes += entry.data.count
             }
         } catch {
-            return replica.fail(at: part.index, "log read: \(error)")
+            replica.fail(at: part.index, "log read: \(error)")
+            return 0
         }
-        if part.bytes < context.settings.moveBytes, part.index <= end {
-            read(part, upTo: end, term: term)
-        } else {
+        // Skipping a message is much cheaper than publishing it.
+        var units = (part.visits - begun.visits + WorkBudget.units(bytes: bytes)) / 4
+        if isFull || part.index > end {
             gather { part.write(into: &$0, state) }
+            units += part.roomCount
+        } else if entries.isEmpty {
+            read(part, upTo: end)
+        } else {
+            perform(.cleanup) { [self, part, entries] in goOn(part, entries) }
         }
+        return units
     }
 }
 

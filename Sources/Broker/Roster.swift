@@ -65,6 +65,13 @@ struct Roster {
         return true
     }
 
+    /// The call in which a member was last named, or nil if there is no such member.
+    func call(of id: UInt64) -> UInt64? {
+        guard !runs.isEmpty else { return nil }
+        let (run, index) = place(of: id)
+        return index < runs[run].count && runs[run][index].member.id == id ? runs[run][index].call : nil
+    }
+
     /// Returns the ids of the members that were last named in one of these calls.
     func ids(namedIn calls: Range<UInt64>) -> [UInt64] {
         runs.joined().filter { calls.contains($0.call) }.map(\.member.id)

@@ -47,6 +47,8 @@ final class ShardContext {
     /// Relays with unsent commands, and replicas with pending work.
     var markedRelays: [Relay] = []
     var markedReplicas: [Replica] = []
+    /// Replicas that could not apply anything because this turn's budget was used up.
+    var skippedReplicas: [Replica] = []
     /// The number of commands in the streams of all relays.
     var commandsUnderWay = 0
     /// When the next chunk of a snapshot may be sent.

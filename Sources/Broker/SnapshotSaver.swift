@@ -1,3 +1,4 @@
+import Hubs
 import Keys
 import PeerProtocol
 import Primitives
@@ -23,14 +24,18 @@ final class SnapshotSaver {
     /// The version and the size of the keys at that time.
     private var savedKeyVersion: UInt64 = 0
     private var savedKeyBytes: Int
+    /// The rooms' `bytesBelowFloor` at that time.
+    private var savedBelowFloor = 0
     /// The size of the last snapshot, and that of its keys in memory. Streams can be five times as large in a snapshot.
     private var lastSizes = (snapshot: 0, keys: 0)
     /// The size of a leader's snapshot that is being decoded.
     var incomingBytes = 0
 
     private var keyBytes: Int? { replica.keyOwner?.withState { $0.keyspace.keyBytes } }
-    /// A snapshot contains the tables of keyed rooms, too.
-    private var tableBytes: Int { replica.roomOwner?.withState { $0.tableBytes } ?? 0 }
+    /// A snapshot of rooms contains their tables and scheduled messages, too.
+    private var roomBytes: Int {
+        replica.roomOwner?.withState { $0.tableBytes + $0.scheduledBytes + $0.roomCount * 64 } ?? 0
+    }
 
     init(_ replica: Replica, lastIndex: LogIndex, _ context: ShardContext) {
         self.replica = replica
@@ -90,7 +95,7 @@ final class SnapshotSaver {
         if let bytes = keyBytes, bytesSince < max(context.settings.keySnapshotBytes, min(bytes, savedKeyBytes)) {
             return
         }
-        guard bytesSince >= tableBytes / 2 else { return }
+        guard bytesSince >= roomBytes / 2 else { return }
         save()
     }
 
@@ -101,8 +106,14 @@ final class SnapshotSaver {
         case .control: return false
         case .rooms(let owner):
             let (format, floor) = owner.withState { ($0.format, $0.logFloor) }
-            return format >= PartitionState.endingFormat && floor > replica.raft.firstIndex
-                && context.now - savedAt >= context.settings.cleanup * UInt64(1 + tableBytes >> 24)
+            guard format >= PartitionState.endingFormat, floor > replica.raft.firstIndex,
+                context.hub.budget.allows(.cleanup)
+            else { return false }
+            // A snapshot that writes more than it frees waits, the longer the larger it is. Scheduled messages count
+            // four times, because they may rest for months.
+            let (freed, scheduled) = owner.withState { ($0.bytesBelowFloor - savedBelowFloor, $0.scheduledBytes) }
+            let rounds = freed >= roomBytes ? 1 : 1 + (roomBytes + 3 * scheduled) >> 20
+            return context.now - savedAt >= context.settings.cleanup * UInt64(rounds)
         case .keys(let owner):
             // Each snapshot writes all keys, so the more there are, the less often it is taken.
             let (version, bytes) = owner.withState { ($0.keyspace.version, $0.keyspace.keyBytes) }
@@ -120,6 +131,11 @@ final class SnapshotSaver {
         savedAt = context.now
         savedKeyVersion = replica.keyOwner?.withState { $0.keyspace.version } ?? 0
         savedKeyBytes = keyBytes ?? 0
+        replica.roomOwner?.withState { rooms in
+            savedBelowFloor = rooms.bytesBelowFloor
+            // While another thread encodes the state, the next entry has to copy its lists.
+            context.hub.budget.spend((rooms.roomCount + rooms.scheduledCount) / 8, on: .cleanup)
+        }
         bytesBeingSaved = bytesSince
         effortSince = 0
         bytesSince = 0

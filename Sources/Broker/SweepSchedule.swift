@@ -4,7 +4,7 @@ import Rooms
 /// Decides when the owner of a partition sweeps its log. A sweep moves the messages that are still retained in the
 /// oldest part to the end of the log, a part at a time, so that the disk space of the expired ones can be freed.
 ///
-/// Retained messages are moved when three quarters of the log have expired. Each byte written therefore costs at most a
+/// Retained messages are moved when three quarters of the log are not needed. Each byte written then costs at most a
 /// third of a byte more. Smaller amounts of expired data should leave the disk soon, too, but freeing them costs moving
 /// everything that is retained. The more that is, the longer the sweep waits: at most one mebibyte is moved per
 /// `cleanup`.
@@ -22,9 +22,12 @@ struct SweepSchedule {
         guard end == nil, now - last >= settings.cleanup, state.logFloor <= state.applied else { return false }
         let (log, retained, forgotten) = (state.logBytes, state.retainedBytes, state.forgottenBytes)
         // For data that expired before this owner's first sweep, only the size of the log shows whether it was swept.
-        let isDue = finished.map { $0 != forgotten } ?? (forgotten > 0 || log / 2 > retained)
+        let hasExpired = finished.map { $0 != forgotten } ?? (forgotten > 0 || log / 2 > retained)
+        // Orders, refused publishes and acknowledgements fill the log, too, although nothing expires.
         let isWasteful = log >= settings.sweepBytes && log / 4 >= retained
-        guard isDue, isWasteful || now - last >= settings.cleanup * UInt64(1 + retained >> 20) else { return false }
+        guard isWasteful || hasExpired && now - last >= settings.cleanup * UInt64(1 + retained >> 20) else {
+            return false
+        }
         last = now
         began = forgotten
         end = state.applied

@@ -8,7 +8,8 @@ import Rooms
 /// All three compare with the tables as they are applied here. They therefore take a step only when the changes of the
 /// last one are applied, which also keeps them from filling the log faster than it commits.
 final class TableKeeper {
-    private static let expiriesPerStep = 2048
+    /// The units of work of one change.
+    static let cost = 2
 
     private let context: ShardContext
     private var sweep: LifecycleSweep?
@@ -36,11 +37,14 @@ final class TableKeeper {
         if isRefused { mirrors.first { $0.room == room }?.wasRefused() }
     }
 
-    func next(_ state: inout PartitionState, at time: Timestamp) -> [PublishCommand] {
+    /// True if there may be changes although no key has expired.
+    var hasOwnTables: Bool { sweep != nil || !mirrors.isEmpty }
+
+    func next(_ state: inout PartitionState, at time: Timestamp, units: Int) -> [PublishCommand] {
         guard underWay == 0 else { return [] }
         var commands: [PublishCommand] = []
         if let due = state.nextKeyExpiry, due <= time {
-            commands = state.expiredKeys(at: time, limit: TableKeeper.expiriesPerStep)
+            commands = state.expiredKeys(at: time, limit: max(1, units / TableKeeper.cost))
         }
         if let room = sweep?.events.room {
             commands += sweep?.next(in: state.table(of: room), at: context.now, isGone: context.isLongSilent) ?? []

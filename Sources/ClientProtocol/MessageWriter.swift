@@ -128,6 +128,12 @@ struct MessageWriter {
         nested(&out, body)
     }
 
+    /// Writes a nested message that a writer of the same format has made.
+    mutating func message(_ name: StaticString, _ number: UInt64, encoded: [UInt8], _ out: inout [UInt8]) {
+        if format == .json { object.name(name, &out) } else { tag(number, .bytes, &out) }
+        out += encoded
+    }
+
     private func nested(_ out: inout [UInt8], _ body: Body) {
         var inner = MessageWriter(format, &out)
         body(&inner, &out)

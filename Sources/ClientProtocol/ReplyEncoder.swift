@@ -63,6 +63,22 @@ package enum ReplyEncoder {
         reply(id, "subscribe", 6, format, &out) { fields, out in write(result, &fields, &out) }
     }
 
+    /// Encodes a result that many clients get, each with its own id.
+    package static func encode(_ result: SubscribeResult, as format: ClientFormat) -> [UInt8] {
+        var out: [UInt8] = []
+        var fields = MessageWriter(format, &out)
+        write(result, &fields, &out)
+        fields.end(&out)
+        return out
+    }
+
+    package static func appendSubscribe(id: UInt32, encoded: [UInt8], as format: ClientFormat, to out: inout [UInt8]) {
+        var reply = MessageWriter(format, &out)
+        reply.number("id", 1, UInt64(id), &out)
+        reply.message("subscribe", 6, encoded: encoded, &out)
+        reply.end(&out)
+    }
+
     private static func write(_ result: SubscribeResult, _ fields: inout MessageWriter, _ out: inout [UInt8]) {
         if result.expires {
             fields.boolean("expires", 1, true, &out)

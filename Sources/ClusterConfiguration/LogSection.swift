@@ -18,6 +18,8 @@ extension ClusterConfiguration {
         package var tailRingBytes = 4 << 20
         /// Stored publishes are refused if the volume has fewer free bytes than this.
         package var minFreeDisk = 256 << 20
+        /// How often the replicas read and compare their whole logs.
+        package var scrubInterval = Interval.seconds(24 * 3600)
         /// Bytes of log that a node keeps only for the next incremental backup, and for how long after a backup.
         package var backupHoldSize = 1 << 30
         package var backupHoldTime = Interval.seconds(25 * 3600)
@@ -128,6 +130,12 @@ extension ClusterConfiguration.Log {
             (1 << 20)...(1 << 44),
             zero: "not watched",
             "Below this the node refuses guaranteed publishes and reports it, rather than filling the disk."
+        ),
+        .duration(
+            "scrub_interval",
+            \.scrubInterval,
+            .seconds(60)...(.seconds(365 * 24 * 3600)),
+            "How often the replicas read and compare their whole logs. New entries are compared within minutes."
         ),
         .size(
             "backup_hold_size",

@@ -15,6 +15,8 @@ import Rooms
 /// Confined to one thread.
 package final class Hub {
     package internal(set) var settings: HubSettings
+    /// For the whole shard: its broker and its edge spend from it, too.
+    package let budget: WorkBudget
     /// The events for client connections, in order.
     package var directives: [EdgeDirective] = []
     /// The requests to relays, in order, each with the shard of the partition's relay.
@@ -31,8 +33,9 @@ package final class Hub {
     /// Subscriptions whose consumers' positions are not stored yet. They are looked at on each tick.
     var storing: [StoringCursor] = []
     private var lastToken: UInt64 = 0
-    /// Sessions whose connections have ended, and that leave their many rooms a few at each tick.
-    private var closing: [SessionID] = []
+    /// Sessions whose connections have ended, and that have not left all their rooms yet.
+    private var closing: Set<SessionID> = []
+    private var pages = PageRequests()
     /// See `beginTurn`.
     private(set) var turn: UInt64 = 1
     /// Subscriptions that begin in the next turn.
@@ -67,6 +70,7 @@ package final class Hub {
 
     package init(settings: HubSettings, now: Instant) {
         self.settings = settings
+        budget = WorkBudget(limit: settings.workLimit)
         self.now = now
     }
 
@@ -92,11 +96,13 @@ package final class Hub {
             }
         }
         if !classChanges.isEmpty { changeClasses() }
+        budget.resume()
     }
 
     /// Fails subscriptions that have waited too long for an owner, and repeats failed reads. Call it about every 10 ms.
     package func tick() {
-        if let session = closing.first, windUp(session) { closing.removeFirst() }
+        budget.renewForTick()
+        budget.resume()
         tellCounts()
         if !renewals.isEmpty, renewalsEnd <= now { renewals.removeAll() }
         for (token, pattern) in patterns.takeOverdue(at: now) { directives.append(.patternSubscribed(token, pattern)) }
@@ -127,11 +133,18 @@ package final class Hub {
         case .patternPublications(let room, let publications):
             for publication in publications { directives.append(.patternMessage(room, publication)) }
         case .registered(let room, let head, let live, let former): register(room, head, live: live, former: former)
+        case .fetched(let token, let room, .success(let reply)) where takesOrders && !reply.publications.isEmpty:
+            // Later messages may overtake such a page, as they do on the links between nodes.
+            budget.perform(.replies) { [unowned self] _ in
+                fetched(token, room, .success(reply))
+                return WorkBudget.units(replying: reply.publications)
+            }
         case .fetched(let token, let room, let result): fetched(token, room, result)
         case .resumed(let room, let epoch, let next): resume(room, epoch, next)
         case .roomReset(let room): reset(room)
         case .counted(let token): counted(token)
-        case .channelReply(let token, let partition, let result): gather(token, partition, result)
+        case .channelReply(let token, let partition, let result):
+            if let request = pages[token] { answer(request, token, result) } else { gather(token, partition, result) }
         case .presenceChanged(let room, let serial, let events): presenceChanged(room, serial: serial, events)
         case .presenceListed(let serial, let members):
             if followed[serial] != nil { directives.append(.roster(serial, members.map { .joined($0) })) }
@@ -154,21 +167,34 @@ package final class Hub {
     // MARK: Sessions
 
     /// Opens a session for a client connection. Returns nil at the limit.
-    package func openSession() -> SessionID? { table.open(limit: settings.maxSessions) }
+    package func openSession() -> SessionID? {
+        // Closed connections must not keep new ones out.
+        while table.openSessions >= settings.maxSessions, budget.runNext(.departures) {}
+        return table.open(limit: settings.maxSessions)
+    }
 
     package func closeSession(_ session: SessionID) {
-        guard table.isOpen(session), !closing.contains(session) else { return }
-        if !windUp(session) { closing.append(session) }
+        guard table.isOpen(session), closing.insert(session).inserted else { return }
+        windUp(session)
     }
 
-    /// Takes the session out of some of its rooms, and returns whether it is closed. A Redis client may be in 100,000,
-    /// and leaving them all in one turn would take so long that other nodes suspect this one.
-    private func windUp(_ session: SessionID) -> Bool {
-        for room in table.rooms(of: session.slot, atMost: 512) { remove(session.slot, room) }
-        guard table.subscriptionCount(of: session.slot) == 0 else { return false }
-        table.close(session)
-        return true
+    /// Takes the session out of its rooms, a few at a time. A Redis client may be in 100,000, and thousands of
+    /// connections may end at once.
+    private func windUp(_ session: SessionID) {
+        budget.perform(.departures) { [unowned self] _ in
+            let rooms = table.rooms(of: session.slot, atMost: 512)
+            for room in rooms { remove(session.slot, room) }
+            if table.subscriptionCount(of: session.slot) > 0 {
+                windUp(session)
+            } else {
+                table.close(session)
+                closing.remove(session)
+            }
+            return 2 * rooms.count
+        }
     }
+
+    package func depart(_ job: @escaping WorkBudget.Job) { budget.perform(.departures, job) }
 
     package var sessionCount: Int { table.openSessions }
     package var roomCount: Int { table.roomCount }
@@ -256,7 +282,38 @@ package final class Hub {
     /// Answered by `.channels`.
     package func table(_ token: RequestToken, query: TableQuery) {
         if let error = tableRefusal(query.room) { return directives.append(.channels(token, .failure(error))) }
-        channels(token, query: .table(query))
+        guard query.limit > 1 else { return channels(token, query: .table(query)) }
+        let partition = settings.map.partition(of: query.room)
+        guard pages.add(token, query, partition) else { return directives.append(.channels(token, .failure(.busy))) }
+        askForPage(partition)
+    }
+
+    private func askForPage(_ partition: PartitionID) {
+        let number = nextToken()
+        guard let query = pages.next(to: partition, number: number) else { return }
+        ask(.channelQuery(hub: settings.shard, token: number, partition, .table(query)), partition)
+    }
+
+    private func answer(_ request: PageRequests.Request, _ number: UInt64, _ result: Result<ChannelReply, RequestError>)
+    {
+        var (askers, units) = (request.askers, 1)
+        if case .success(.table(let page)) = result {
+            units = WorkBudget.units(replying: page.publications)
+        } else {
+            // Those behind the request would otherwise wait for one timeout after the other.
+            askers += pages.takeWaiting(for: request.partition)
+        }
+        for asker in askers {
+            budget.perform(.replies) { [unowned self, units] _ in
+                directives.append(.channels(asker, result))
+                return units
+            }
+        }
+        budget.perform(.replies) { [unowned self] _ in
+            pages.finish(number)
+            askForPage(request.partition)
+            return 0
+        }
     }
 
     private func tableRefusal(_ room: RoomName) -> RequestError? {

@@ -85,6 +85,10 @@ struct BrokerJournal: Sendable {
                 + (names.isEmpty ? "" : "; busiest in it: \(names.joined(separator: ", "))")
             events.append(kind: "load", text)
             logger.warning("\(text)")
+        case .scheduleBlocked(let partition):
+            let text = "scheduled messages are overdue: \(partition) has too many rooms to create theirs"
+            events.append(kind: "load", text)
+            logger.warning("\(text)", metadata: ["advice": "raise limits.rooms_per_partition, or shorten retention"])
         case .partitionCool(let partition):
             events.append(kind: "load", "\(partition) is not hot any more")
             logger.info("partition is not hot any more", metadata: ["partition": "\(partition)"])

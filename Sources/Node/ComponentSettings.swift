@@ -113,6 +113,7 @@ extension BrokerSettings {
         data.electionTicks = ticks(raft.controlElection)
         controlRaft = data
         raftTick = raft.tick
+        scrubInterval = configuration.log.scrubInterval
         keepalive = configuration.liveness.keepalive
         suspectAfter = configuration.liveness.suspect
         rankDelay = configuration.liveness.rankDelay

@@ -292,6 +292,9 @@ package enum NodeMetrics {
             .gauge("scheduled_messages", "Messages that wait for their time in the partitions that are owned here.") {
                 $0.scheduledMessages
             },
+            .gauge("scheduled_messages_blocked", "Those that are due, but whose partitions cannot take another room.") {
+                $0.blockedMessages
+            },
             Metric("table_bytes_max", .gauge, "Size of the keyed rooms in the fullest partition here.") {
                 Double($0.map(\.largestTables).max() ?? 0)
             },

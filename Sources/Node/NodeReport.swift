@@ -205,7 +205,7 @@ package struct NodeReport: NodeReporting {
             },
             events: node.events.latest(200).map { StatusReport.Event(time: $0.time, kind: $0.kind, text: $0.text) },
             warnings: NodeWarnings.now(configuration, members: members, directory: node.storage.directory)
-                + node.agreement.warnings
+                + node.agreement.warnings + NodeWarnings.blocked(messages: reports.sum(\.broker.blockedMessages))
                 + node.setup.expiryWarnings
         )
         if await node.takeover.record() != nil {

@@ -78,6 +78,14 @@ package enum NodeWarnings {
             + [descriptors(configuration)].compactMap { $0 }
     }
 
+    static func blocked(messages count: Int) -> [String] {
+        guard count > 0 else { return [] }
+        return [
+            "scheduled messages are overdue (\(count)), because their partitions have too many rooms to create theirs. "
+                + "Raise limits.rooms_per_partition, or shorten the retention of other rooms"
+        ]
+    }
+
     /// How long a cluster counts as new.
     private static let newFor: UInt64 = 3600 * 1000
 

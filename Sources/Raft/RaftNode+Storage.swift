@@ -62,6 +62,13 @@ extension RaftNode {
         return false
     }
 
+    /// Hands out nothing to apply until `resumeApplying`. Returns false if there is nothing to apply anyway.
+    package mutating func pauseApplying() -> Bool {
+        guard canApply else { return false }
+        postponement = .postponed
+        return true
+    }
+
     package mutating func resumeApplying() { postponement = .resumed }
 
     /// Moves all pending work into `ready`, and replaces its previous content. Nothing is handed out twice.

@@ -16,10 +16,20 @@ extension ClientSession {
     final func depart(code: UInt16, reason: String) {
         guard !hasDeparted else { return }
         hasDeparted = true
-        for membership in memberships { departed(from: membership, "disconnected", isLast: true) }
-        guard isReported else { return }
-        report(nil, isEnd: true, more: Array(#","code":\#(code)"#.utf8) + ClientSession.member("reason", reason.utf8))
+        for membership in memberships { stopFollowing(membership) }
+        guard isReported || memberships.contains(where: { $0.stay == .keyed }) else { return }
+        edge.broker.depart { [self, memberships] _ in
+            for membership in memberships { endStay(membership, "disconnected") }
+            if isReported {
+                let more = Array(#","code":\#(code)"#.utf8) + ClientSession.member("reason", reason.utf8)
+                report(nil, isEnd: true, more: more)
+            }
+            return ClientSession.reportCost * (memberships.count + 1)
+        }
     }
+
+    /// The units of work of one lifecycle event.
+    private static let reportCost = 8
 
     final func arrive(in row: Int) {
         guard memberships[row].stay == .none else { return }
@@ -28,12 +38,19 @@ extension ClientSession {
         if isReported, edge.namespaces[membership.namespace].reportsMembers { report(membership, isEnd: false) }
     }
 
-    final func departed(from membership: Membership, _ reason: StaticString = "unsubscribed", isLast: Bool = false) {
-        guard isLast || !hasDeparted else { return }
-        if membership.followsRoster {
-            edge.rosterMaps[membership.name]?.followers.remove(id)
-            edge.presencePushes.cancel(membership.name, of: id)
-        }
+    final func departed(from membership: Membership) {
+        guard !hasDeparted else { return }
+        stopFollowing(membership)
+        endStay(membership, "unsubscribed")
+    }
+
+    private final func stopFollowing(_ membership: Membership) {
+        guard membership.followsRoster else { return }
+        edge.rosterMaps[membership.name]?.followers.remove(id)
+        edge.presencePushes.cancel(membership.name, of: id)
+    }
+
+    private final func endStay(_ membership: Membership, _ reason: StaticString) {
         guard membership.stay != .none else { return }
         if isReported, edge.namespaces[membership.namespace].reportsMembers {
             report(membership, isEnd: true, more: ClientSession.member("reason", reason.description.utf8))

@@ -40,14 +40,13 @@ struct NamespaceRules {
 
 /// The rules of all namespaces, looked up by a room's name.
 struct NamespaceIndex {
-    /// Sorted by length, longest first. The last one is empty and matches all remaining rooms.
-    private let prefixes: ContiguousArray<[UInt8]>
+    private let index: PrefixIndex
+    /// Longest prefix first. The last one is empty and matches all remaining rooms.
+    private let prefixes: [[UInt8]]
     private let rules: ContiguousArray<NamespaceRules>
     /// Apart from `rules`, which each publish copies.
     private let redeliveries: [RedeliveryRules?]
     private let tables: [TableRules?]
-    /// The row where the search begins for each first byte. It skips longer prefixes that begin with another byte.
-    private let first: ContiguousArray<Int32>
     /// True if the rooms of some namespace have members.
     let haveMembers: Bool
     /// True if some namespace coalesces changes.
@@ -57,7 +56,8 @@ struct NamespaceIndex {
     init(_ namespaces: [GatewayNamespace], knowsUsers: Bool = false, deniesByDefault: Bool = false) {
         var sorted = namespaces.sorted { $0.prefix.count > $1.prefix.count }
         if sorted.last?.prefix.isEmpty != true { sorted.append(GatewayNamespace()) }
-        prefixes = ContiguousArray(sorted.map(\.prefix))
+        prefixes = sorted.map(\.prefix)
+        index = PrefixIndex(prefixes)
         haveMembers = sorted.contains { $0.presence.hasMembers }
         rules = ContiguousArray(
             sorted.map { NamespaceRules($0, knowsUsers: knowsUsers, deniesByDefault: deniesByDefault) }
@@ -65,11 +65,6 @@ struct NamespaceIndex {
         redeliveries = sorted.map(\.redelivery)
         tables = sorted.map(\.table)
         coalesceAny = tables.contains { $0?.coalesces == true }
-        first = ContiguousArray(
-            (0..<256).map { byte in
-                Int32(sorted.firstIndex { $0.prefix.first.map { Int($0) == byte } ?? true } ?? sorted.count - 1)
-            }
-        )
     }
 
     var count: Int { rules.count }
@@ -83,18 +78,5 @@ struct NamespaceIndex {
     func rate(_ row: Int32) -> RateLimit? { rules[Int(row)].rate }
 
     /// Returns the row of the namespace with the longest matching prefix.
-    func row(of room: RoomName) -> Int32 {
-        room.bytes.withUnsafeBytes { name in
-            guard let byte = name.first else { return Int32(prefixes.count - 1) }
-            var row = Int(first[Int(byte)])
-            while row < prefixes.count - 1 {
-                let matches = prefixes[row].withUnsafeBytes { prefix in
-                    prefix.count <= name.count && name.prefix(prefix.count).elementsEqual(prefix)
-                }
-                if matches { break }
-                row += 1
-            }
-            return Int32(row)
-        }
-    }
+    func row(of room: RoomName) -> Int32 { Int32(index.longestMatch(of: room.bytes) ?? rules.count - 1) }
 }

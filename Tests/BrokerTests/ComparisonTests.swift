@@ -14,10 +14,11 @@ import Testing
     private let keys = GroupID(partition: PartitionID(1))
 
     /// A cluster with one partition of rooms and one of keys, and something in both.
-    private func start(nodes: Int = 3) throws -> (MiniCluster, MiniClient) {
+    private func start(nodes: Int = 3, scrub: Interval = .seconds(2)) throws -> (MiniCluster, MiniClient) {
         let cluster = try MiniCluster(nodes: nodes, partitions: 1) {
             $0.keyPartitions = 1
             $0.comparisonInterval = .seconds(2)
+            $0.scrubInterval = scrub
         }
         cluster.tell(Dictionary(uniqueKeysWithValues: (1...nodes).map { ($0, 3) }))
         cluster.run(milliseconds: 3000)
@@ -142,6 +143,42 @@ import Testing
         #expect(told == 1 && outvoted(cluster).isEmpty)
         let owner = try #require(leader(cluster, room))
         #expect(cluster.broker(owner).status().openDifferences == [room])
+    }
+
+    @Test("entries that were found equal are not read again before the scrub, which finds later damage")
+    func scrub() throws {
+        let (cluster, client) = try start(scrub: .seconds(20))
+        cluster.run(milliseconds: 4000)
+        let victim = try #require(leader(cluster, room)) % 3 + 1
+        cluster.changeByte(victim, room)
+        let reads = cluster.reads
+        cluster.run(milliseconds: 5000)
+        #expect(cluster.reads == reads)
+        client.publish("room", "new")
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.reads > reads && outvoted(cluster).isEmpty)
+        cluster.run(milliseconds: 14_000)
+        #expect(outvoted(cluster) == [room: [NodeID(UInt64(victim))]])
+    }
+
+    @Test(
+        "a new entry, and the whole log of a node that was away, do not wait for the scrub",
+        arguments: [true, false]
+    )
+    func beforeScrub(isNew: Bool) throws {
+        let (cluster, client) = try start(scrub: .seconds(3600))
+        cluster.run(milliseconds: 4000)
+        let victim = try #require(leader(cluster, room)) % 3 + 1
+        if isNew {
+            client.publish("room", "new")
+            cluster.settle()
+        } else {
+            cluster.pause(victim)
+            cluster.resume(victim)
+        }
+        cluster.changeByte(victim, room)
+        cluster.run(milliseconds: 5000)
+        #expect(outvoted(cluster) == [room: [NodeID(UInt64(victim))]])
     }
 
     // MARK: Digests

@@ -70,6 +70,9 @@ final class MiniCluster {
     /// Messages that do not arrive, though their links are whole.
     var isLost: (_ from: NodeID, _ to: NodeID, PeerMessage) -> Bool = { _, _, _ in false }
 
+    /// Called after each turn of a node, with what the turn has produced.
+    var onTurn: (Broker, Outbox) -> Void = { _, _ in }
+
     /// Changes messages on their way.
     var change: (_ to: NodeID, inout PeerMessage) -> Void = { _, _ in }
 
@@ -146,7 +149,7 @@ final class MiniCluster {
                 guard let broker = brokers[id] else { continue }
                 broker.resumeApplying()
                 broker.settle()
-                if drain(id, broker) { isBusy = true }
+                if drain(id, broker) || broker.hasPostponed { isBusy = true }
             }
             let messages = inFlight
             inFlight.removeAll()
@@ -165,6 +168,7 @@ final class MiniCluster {
     private func drain(_ id: NodeID, _ broker: Broker) -> Bool {
         let box = broker.outbox
         broker.outbox = Outbox()
+        onTurn(broker, box)
         for (to, message) in box.peers.map({ ($0.to, $0.message) })
         where !cut.contains([id, to]) && brokers[to] != nil && !isLost(id, to, message) {
             var frame = ByteWriter(capacity: 256)

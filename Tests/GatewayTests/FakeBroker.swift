@@ -62,6 +62,13 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         return SessionID(slot: UInt32(isOpen.count - 1), generation: 1)
     }
 
+    /// Nil: departures run at once.
+    var heldDepartures: [WorkBudget.Job]?
+
+    func depart(_ job: @escaping WorkBudget.Job) {
+        if heldDepartures == nil { _ = job(.max) } else { heldDepartures?.append(job) }
+    }
+
     func closeSession(_ session: SessionID) {
         isOpen[Int(session.slot)] = false
         waiting.removeAll { $0.token.session == session }

@@ -134,6 +134,41 @@ struct MapTests {
         await node.stop()
     }
 
+    @Test("the events of a closed connection wait for the shard's budget")
+    func pacedVisits() async throws {
+        let node = try await start()
+        let ann = try connect(node)
+        _ = ann.ask(#"{"id":2,"subscribe":{"channel":"hall"}}"#, id: 2)
+        await node.onLoop { broker, _ in broker.heldDepartures = [] }
+        ann.say("no JSON")
+        #expect(await node.eventually { broker, _ in broker.openSessions == 0 && broker.visits.count == 2 })
+        let visits = await node.onLoop { broker, _ in
+            for job in broker.heldDepartures.take() ?? [] { _ = job(1) }
+            return broker.visits
+        }
+        #expect(visits.map(\.isEnd) == [false, false, true, true] && Set(visits.map(\.client)).count == 1)
+        await node.stop()
+    }
+
+    @Test("equal pages share one encoding, which gives the same reply", arguments: [ClientFormat.json, .protobuf])
+    func sharedPage(format: ClientFormat) {
+        var page = TablePage(position: Position(epoch: 7, offset: 9), count: 1)
+        let body = MessageBody(payload: [UInt8](repeating: 49, count: 300)[...], key: [97]).encoded()
+        page.publications = [Publication(offset: 9, timestamp: 1, body: body[...])]
+        var pages = EncodedPages()
+        let (first, second) = (pages.result(page, of: .keys, as: format), pages.result(page, of: .keys, as: format))
+        let isShared = first.withUnsafeBytes { one in second.withUnsafeBytes { one.baseAddress == $0.baseAddress } }
+        var result = ClientProtocol.SubscribeResult()
+        let rows = page.publications.map { EncodedPublication.outgoing($0, isStored: true, id: []) }
+        (result.epoch, result.offset, result.map) = (7, 9, MapResult(.keys, .state, state: rows))
+        var (shared, own): ([UInt8], [UInt8]) = ([], [])
+        ReplyEncoder.appendSubscribe(id: 300, encoded: second, as: format, to: &shared)
+        ReplyEncoder.appendSubscribe(id: 300, result, as: format, to: &own)
+        #expect(isShared && shared == own)
+        page.publications = []
+        #expect(pages.result(page, of: .keys, as: format) != first)
+    }
+
     @Test("a connection reports that it has come, its rooms, and why it has gone")
     func visits() async throws {
         let node = try await start()

@@ -376,7 +376,7 @@ extension Simulation {
         case .endsMayBeMissing(let partitions): reportedLosses.formUnion(partitions)
         case .lostOwnership, .controlLeader, .peerSuspected, .peerRecovered, .degraded, .restored, .joinRefused,
             .recovered, .replicaRemains, .partitionHot, .partitionCool, .loadUneven, .loadEven,
-            .leadershipMoved, .clockWrong, .clockRight, .scriptFlushed:
+            .leadershipMoved, .clockWrong, .clockRight, .scheduleBlocked, .scriptFlushed:
             break
         }
     }

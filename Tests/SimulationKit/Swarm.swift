@@ -193,6 +193,7 @@ struct Swarm {
         settings.rankDelay = .milliseconds(chance.pick([10, 30]))
         settings.ownersInterval = .milliseconds(300)
         settings.comparisonInterval = .seconds(2)
+        settings.scrubInterval = .seconds(5)
         settings.degradedAfter = .milliseconds(500)
         settings.hub.requestTimeout = .milliseconds(chance.pick([500, 2000]))
         settings.cursorFlush = .milliseconds(chance.pick([50, 300]))
@@ -201,6 +202,8 @@ struct Swarm {
         settings.rebalanceInterval = .milliseconds(chance.pick([300, 1000]))
         settings.publishWindow = chance.pick([2, 16, 16_384])
         settings.batchBytes = chance.pick([1, 300, 128 << 10])
+        // Runs with small entries also have to spread their work over turns.
+        if settings.batchBytes == 300 { settings.hub.workLimit = 16 }
         settings.hub.historyLimit = chance.pick([1, 3, 20, 1000])
         settings.fetchBytes = chance.pick([100, 2000, 256 << 10])
         settings.tailBytesPerPartition = chance.pick([0, 500, 4000, 4 << 20])

@@ -70,6 +70,8 @@ final class RedisShard: @unchecked Sendable {
 
     private func step(_ ask: ([RoomRequest]) -> Void) {
         hub.advance(now: MonotonicClock.now())
+        hub.budget.renewForTurn()
+        defer { if hub.budget.needsTurn { shard.setNeeds(.step) } }
         for _ in 0..<16 {
             hub.beginTurn()
             var messages: [HubMessage] = []
