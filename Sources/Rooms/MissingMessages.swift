@@ -49,9 +49,11 @@ package struct MissingMessages: Sendable {
             return false
         }
         var (count, bytes) = (UInt64(present.count), presentBytes)
+        // Retention by size removes whole runs, so a backup may have a little more, and an empty room takes it.
+        let byteLimit = retentionBytes == 0 || present.isEmpty ? .max : retentionBytes
         var offsets: Set<UInt64> = []
         for message in missing.reversed() {
-            guard retentionCount == 0 || count < retentionCount, retentionBytes == 0 || bytes < retentionBytes else {
+            guard retentionCount == 0 || count < retentionCount, bytes < byteLimit else {
                 break
             }
             (count, bytes) = (count + 1, bytes + message.bytes)

@@ -59,6 +59,45 @@ enum BackupFiles {
 }
 
 extension ProcessCluster {
+    /// Runs `body` with one node that is ready, and an empty directory. `sections` continues `[log]`.
+    static func runForBackups(_ sections: String = "", _ body: (ProcessCluster, _ folder: String) async throws -> Void)
+        async throws
+    {
+        var options = redisClients(sections: sections)
+        (options.nodes, options.partitions) = (1, 2)
+        try await run(options) { try await body($0, try await $0.startForBackups()) }
+    }
+
+    /// Starts all nodes, and returns a directory for backups.
+    func startForBackups() async throws -> String {
+        try await startAndAwaitReady()
+        try await awaitNewestLevel()
+        try FileManager.default.createDirectory(atPath: directory + "/backups", withIntermediateDirectories: true)
+        return directory + "/backups"
+    }
+
+    /// Replaces the first node by one that is restored with these arguments.
+    func restoreFirstNode(_ arguments: [String]) async throws {
+        await kill(0)
+        try FileManager.default.removeItem(atPath: nodes[0].data)
+        try await succeed(["restore", "--node", "n1"] + arguments)
+        try start(0)
+        try await awaitReady([0])
+    }
+
+    /// Returns what the command has printed.
+    @discardableResult
+    func succeed(_ arguments: [String], at place: SourceLocation = #_sourceLocation) async throws -> String {
+        let result = try await command(arguments)
+        try #require(result.exit == .code(0), "\(result)", sourceLocation: place)
+        return result.text
+    }
+
+    func fail(_ arguments: [String], saying text: String, at place: SourceLocation = #_sourceLocation) async throws {
+        let result = try await command(arguments)
+        #expect(result.exit == .code(1) && result.text.contains(text), "\(result)", sourceLocation: place)
+    }
+
     /// The environment of a command whose configuration names no admin ports.
     func withoutAdminPorts() throws -> [String: String] {
         var closed = nodes

@@ -1,0 +1,143 @@
+import Effort
+import Foundation
+import Primitives
+import RESP
+import Testing
+import VencejoClient
+
+@testable import vencejo
+
+extension RealProcesses {
+    @Suite struct BackupDamageTests {
+        private static let seeds: [UInt64] =
+            ProcessInfo.processInfo.environment["VENCEJO_SEED"].flatMap { UInt64($0) }.map { [$0] }
+            ?? Effort.of([1], thorough: [1, 2, 3])
+        private static let perRound = 40
+
+        @Test(
+            "among killed nodes, flipped bits and lost files, each backup either fails or restores equal",
+            .timeLimit(.minutes(10)),
+            arguments: seeds
+        )
+        func failsOrRestores(_ seed: UInt64) async throws {
+            var options = redisClients(sections: "snapshot_every_entries = 32")
+            options.partitions = 1
+            try await ProcessCluster.run(options) { cluster in
+                let folder = try await cluster.startForBackups()
+                var random = Xoshiro256(seed: seed)
+                var taken: [(files: [String], count: Int)] = []
+                try await cluster.succeed(["backup", "--to", folder])
+                for round in 1...Effort.of(3, thorough: 12) {
+                    try await Self.write(round, cluster)
+                    // It puts the new entries into segments, where they can be damaged.
+                    _ = try await cluster.command(["backup", "--to", "\(cluster.directory)/\(round).backup"])
+                    guard try await Self.backUpAmongFaults(cluster, folder, &random) else { continue }
+                    let all = BackupFiles.list(folder)
+                    let chain = all[try #require(all.lastIndex { !$0.hasSuffix("-log.backup") })...]
+                    let copies = chain.indices.map { "\(cluster.directory)/\(round)-\($0).copy" }
+                    for (file, copy) in zip(chain, copies) {
+                        try FileManager.default.copyItem(atPath: file, toPath: copy)
+                    }
+                    taken.append((copies, round * Self.perRound))
+                }
+                #expect(!taken.isEmpty)
+                for index in cluster.nodes.indices { await cluster.kill(index) }
+                for (files, count) in taken {
+                    try await cluster.restoreFirstNode(files)
+                    #expect(try await Chain.numbers(cluster, 0) == Array(1...count), "\(files)")
+                }
+            }
+        }
+
+        private static func write(_ round: Int, _ cluster: ProcessCluster) async throws {
+            let client = try await cluster.client(0) { $0.requestMilliseconds = 30_000 }
+            for number in ((round - 1) * perRound + 1)..<(round * perRound) {
+                _ = try await client.publish(Chain.rooms[number % Chain.rooms.count], Array("\(number)".utf8))
+            }
+            await client.close()
+            let keys = try await RedisSocket.connect(cluster.nodes[0].resp)
+            #expect(
+                try await eventually(within: 30) {
+                    try await keys.call("SET", "chain:\(round * perRound)", "1").text == "OK"
+                }
+            )
+            keys.close()
+        }
+
+        /// Returns whether the backup has reported success. The cluster is whole again afterwards.
+        private static func backUpAmongFaults(_ cluster: ProcessCluster, _ folder: String, _ random: inout Xoshiro256)
+            async throws -> Bool
+        {
+            let earlier = BackupFiles.list(folder)
+            let victim = earlier[Int(random.below(UInt64(earlier.count)))]
+            switch random.below(4) {
+            case 0: try BackupFiles.flip(bit: random.next(), in: victim)
+            case 1 where victim != earlier.last: try FileManager.default.removeItem(atPath: victim)
+            default: break
+            }
+            // A generator of their own, because the number of files depends on timing.
+            var bits = Xoshiro256(seed: random.next())
+            let spared = Int(random.below(4))
+            let flips = cluster.nodes.indices.filter { $0 != spared }
+                .flatMap { BackupFiles.list(cluster.nodes[$0].data + "/groups") }
+                .filter { ($0.hasSuffix(".seg") || $0.hasSuffix(".snap")) && bits.below(3) == 0 }.map {
+                    ($0, bits.next())
+                }
+            for (file, bit) in flips { try BackupFiles.flip(bit: bit, in: file) }
+            let (killed, delay) = (Int(random.below(6)), random.below(800))
+            async let made = cluster.command(["backup", "--to", folder, "--since", "last", "--keep", "3"])
+            if killed < 3 {
+                try await Task.sleep(for: .milliseconds(delay))
+                await cluster.kill(killed)
+            }
+            let result = try await made
+            #expect(
+                [.code(0), .code(1)].contains(result.exit) && BackupFiles.list(folder, ".partial").isEmpty,
+                "\(result)"
+            )
+            for (file, bit) in flips { try BackupFiles.flip(bit: bit, in: file) }
+            if killed < 3 { try cluster.start(killed) }
+            try await cluster.awaitReady()
+            return result.exit == .code(0)
+        }
+
+        @Test(
+            "a damaged block is taken from another replica, also for a stream; with none intact, the backup fails",
+            .timeLimit(.minutes(5))
+        )
+        func otherReplica() async throws {
+            var options = redisClients()
+            options.partitions = 1
+            try await ProcessCluster.run(options) { cluster in
+                let folder = try await cluster.startForBackups()
+                try await Self.write(1, cluster)
+                try await cluster.succeed(["backup", "--to", cluster.directory + "/first.backup"])
+                var flipped: Set<String> = []
+                // Only nodes that a backup was taken from have segments.
+                func damage() throws {
+                    for file in cluster.nodes.flatMap({ BackupFiles.list($0.data + "/groups", ".seg") })
+                    where file.contains("/groups/1.") && flipped.insert(file).inserted {
+                        try BackupFiles.flip(bit: 100 * 8, in: file)
+                    }
+                }
+                try damage()
+                try await cluster.succeed(["backup", "--to", folder + "/a.backup"])
+                try await cluster.succeed(["backup", "--to-command", "cat >> \(folder)/b.backup"])
+                try await cluster.succeed(["backup", "check", folder])
+                let hasFailed = try await eventually(within: 120) {
+                    try damage()
+                    let made = try await cluster.command(["backup", "--to", folder])
+                    return made.exit == .code(1) && made.text.contains("no node can supply p0")
+                        && made.text.contains("damaged at byte")
+                }
+                #expect(hasFailed)
+                for index in cluster.nodes.indices { await cluster.kill(index) }
+                try await cluster.restoreFirstNode([folder + "/a.backup"])
+                #expect(try await Chain.numbers(cluster, 0) == Array(1...Self.perRound))
+
+                try BackupFiles.rewrite(folder + "/a.backup", data: { $0[$0.count / 2] ^= 1 })
+                try await cluster.fail(["backup", "check", folder + "/a.backup"], saying: "of this file")
+            }
+        }
+    }
+}

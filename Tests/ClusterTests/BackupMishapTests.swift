@@ -1,0 +1,103 @@
+import Foundation
+import Glibc
+import Primitives
+import Testing
+
+@testable import vencejo
+
+extension RealProcesses {
+    /// What backups and restores say, and what they leave behind, when they are misused or cut short.
+    @Suite(.timeLimit(.minutes(5))) struct BackupMishapTests {
+        @Test("with a key, a plain backup gets a warning and is not continued; --require-encryption refuses it")
+        func plain() async throws {
+            try await ProcessCluster.runForBackups { cluster, folder in
+                let key = ["--key-file", cluster.directory + "/key"]
+                try Data(repeating: 1, count: 32).base64EncodedData().write(to: URL(fileURLWithPath: key[1]))
+                try await cluster.fail(["backup", "--to", folder, "--require-encryption"], saying: "needs --key-file")
+                try await cluster.succeed(["backup", "--to", folder])
+                try await cluster.succeed(["backup", "--to", folder, "--since", "last"] + key)
+                let files = BackupFiles.list(folder, "Z.backup")
+                try #require(files.count == 2)
+                for command in [["backup", "check"] + key, ["restore", "--data", folder] + key] {
+                    try await cluster.fail(command + [files[0], "--require-encryption"], saying: "not encrypted")
+                    #expect(try await cluster.succeed(command + [files[0]]).contains("not encrypted"))
+                }
+                try await cluster.succeed(["backup", "check", files[1], "--require-encryption"] + key)
+            }
+        }
+
+        @Test("a missing directory, a wrong password and a checkpoint that cannot be made are named")
+        func trueErrors() async throws {
+            try await ProcessCluster.runForBackups { cluster, folder in
+                try await cluster.fail(["backup", "--to", folder + "/backups"], saying: "there is no directory")
+                try Data().write(to: URL(fileURLWithPath: cluster.nodes[0].data + "/backup"))
+                let blocked = try await cluster.command(["backup", "--to", folder])
+                #expect(blocked.text.split(separator: "\n").last?.contains("Not a directory") == true, "\(blocked)")
+                await cluster.kill(0)
+                try cluster.start(0, environment: ["VENCEJO_ADMIN_PASSWORD": "the-right-password"])
+                let isNamed = try await eventually(within: 30) {
+                    let made = try await cluster.command(
+                        ["backup", "--to", folder],
+                        ["VENCEJO_ADMIN_PASSWORD": "another-long-password"]
+                    )
+                    return made.text.contains("needs admin.password") && !made.text.contains("running?")
+                }
+                #expect(isNamed && BackupFiles.list(folder).isEmpty)
+            }
+            #expect(["/archive", "a/b/"].allSatisfy(BackupCommand.Take.suggestsDirectory))
+            #expect(!["first", "/a.backup", "/tmp/first"].contains(where: BackupCommand.Take.suggestsDirectory))
+        }
+
+        @Test("a backup removes abandoned partial files, and fails if its directory cannot be synced")
+        func partialFiles() async throws {
+            try await ProcessCluster.runForBackups { cluster, folder in
+                close(try PartialFile(folder + "/killed.backup").descriptor)
+                let busy = try PartialFile(folder + "/busy.backup")
+                defer { close(busy.descriptor) }
+                try await cluster.succeed(["backup", "--to", folder])
+                #expect(BackupFiles.list(folder, ".partial") == [folder + "/busy.backup.partial"])
+                #expect(throws: BackupFailure.self) {
+                    try busy.finish { descriptor in
+                        errno = EIO
+                        return descriptor == busy.descriptor ? 0 : -1
+                    }
+                }
+                #expect(BackupFiles.list(folder).count == 1)
+            }
+        }
+
+        @Test("an interrupted drill removes its data, and that of a killed one")
+        func interrupted() async throws {
+            try await ProcessCluster.run { cluster in
+                // Nobody writes to it, so the drill waits.
+                let pipe = cluster.directory + "/pipe"
+                mkfifo(pipe, 0o600)
+                func staged() -> [String] { BackupFiles.list(cluster.directory, "restoring") }
+                for number in [SIGKILL, SIGINT, SIGTERM] {
+                    let before = staged()
+                    let child = try cluster.launch([
+                        "restore", pipe, "--drill", "--work", cluster.directory, "--config", cluster.configurationPath,
+                    ]) { _ in }
+                    #expect(try await eventually(within: 30) { staged().contains { !before.contains($0) } })
+                    child.signal(number)
+                    _ = await child.wait()
+                    #expect(staged().count == (number == SIGKILL ? 1 : 0))
+                }
+            }
+        }
+
+        @Test("root restores for the owner of the directory", .enabled(if: geteuid() == 0, "needs root"))
+        func asRoot() async throws {
+            try await ProcessCluster.runForBackups { cluster, folder in
+                try await cluster.succeed(["backup", "--to", cluster.directory + "/a.backup"])
+                try #require(chown(folder, 1234, 1234) == 0)
+                try await cluster.succeed(["restore", cluster.directory + "/a.backup", "--data", folder + "/data"])
+                let owners = BackupFiles.list(folder).map { path in
+                    var information = stat()
+                    return stat(path, &information) == 0 ? information.st_uid : 0
+                }
+                #expect(Set(owners) == [1234])
+            }
+        }
+    }
+}

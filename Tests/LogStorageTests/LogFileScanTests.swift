@@ -1,0 +1,58 @@
+import LogFormat
+import Primitives
+import Testing
+
+@Suite struct LogFileScanTests {
+    private static let group = GroupID(rawValue: 3)
+
+    /// A file with several blocks or chunks of `bytes` each, and a scan that expects it.
+    private static func file(isSnapshot: Bool, bytes: Int) -> (bytes: [UInt8], scan: LogFileScan) {
+        let data = [UInt8](repeating: 7, count: bytes)
+        guard isSnapshot else {
+            var builder = SegmentBuilder(group: group, incarnation: 1, sequence: 2, first: 5, previousTerm: 1)
+            for index in LogIndex(5)...7 { builder.append(Entry(term: 2, index: index, data: data)) }
+            let file = builder.finish().bytes
+            return (file, LogFileScan(segment: 5...7, group: group, incarnation: 1, size: file.count))
+        }
+        let descriptor = SnapshotDescriptor(index: 9, term: 2, membership: Membership(voters: [NodeID(rawValue: 1)]))
+        var encoder = SnapshotFormat.Encoder(group: group, incarnation: 1, descriptor: descriptor)
+        var (rest, chunks) = ((data + data + data)[...], [UInt8]())
+        while !rest.isEmpty { chunks += encoder.take(from: &rest) ?? [] }
+        let (end, start) = encoder.finish()
+        let file = start + chunks + end
+        return (file, LogFileScan(snapshot: 9, group: group, incarnation: 1, size: file.count))
+    }
+
+    /// Returns the bytes of the entries or of the state.
+    private static func read(_ file: [UInt8], _ scan: LogFileScan, step: Int = 1 << 20) throws -> Int {
+        var (scan, count) = (scan, 0)
+        for start in stride(from: 0, to: file.count, by: step) {
+            try scan.add(Array(file[start...].prefix(step))) { part in
+                switch part {
+                case .entries(let entries): count += entries.reduce(0) { $0 + $1.data.count }
+                case .state(let bytes): count += bytes.count
+                }
+            }
+        }
+        try scan.end()
+        return count
+    }
+
+    @Test("a file is read whole, however it arrives", arguments: [false, true], [1, 33, 1 << 20])
+    func whole(isSnapshot: Bool, step: Int) throws {
+        let (file, scan) = Self.file(isSnapshot: isSnapshot, bytes: 800_000)
+        #expect(try Self.read(file, scan, step: step) == 2_400_000)
+    }
+
+    @Test("a flipped bit and a missing end are found wherever they are", arguments: [false, true])
+    func damaged(isSnapshot: Bool) {
+        let (file, scan) = Self.file(isSnapshot: isSnapshot, bytes: 40_000)
+        for place in file.indices {
+            var flipped = file
+            flipped[place] ^= 1 << UInt8(place % 8)
+            #expect(throws: DecodeError.self, "byte \(place)") { try Self.read(flipped, scan) }
+            #expect(throws: DecodeError.self, "\(place) bytes") { try Self.read(Array(file[..<place]), scan) }
+        }
+        #expect(throws: DecodeError.self) { try Self.read(file + [0], scan) }
+    }
+}

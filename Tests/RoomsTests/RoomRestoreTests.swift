@@ -1,0 +1,66 @@
+import Primitives
+import Rooms
+import Testing
+
+@Suite struct RoomRestoreTests {
+    /// One message for each letter.
+    private static func messages(_ letters: String, from offset: UInt64 = 1, timeToLive: UInt64 = 0) -> [Publication] {
+        zip(offset..., letters.utf8).map {
+            Publication(
+                offset: $0,
+                timestamp: $0,
+                body: MessageBody(payload: [$1], timeToLive: timeToLive).encoded()[...]
+            )
+        }
+    }
+
+    private static func missing(_ saved: String, _ present: [Publication], count: UInt64 = 0, bytes: UInt64 = 0)
+        -> [UInt64]
+    {
+        var missing = MissingMessages()
+        for message in messages(saved) { missing.noteSaved(message) }
+        for message in present { missing.notePresent(message) }
+        let selected = missing.select(retentionCount: count, retentionBytes: bytes)
+        #expect(selected.offsets.count + selected.present + selected.excess == saved.count)
+        return selected.offsets.sorted()
+    }
+
+    @Test("an original stands for itself, and a copy for the oldest message with its content")
+    func equalContents() {
+        #expect(Self.missing("aba", Self.messages("a", from: 3)) == [1, 2])
+        #expect(Self.missing("aba", Self.messages("xa", from: 9, timeToLive: 5)) == [2, 3])
+        #expect(Self.missing("aba", Self.messages("aab", from: 3)).isEmpty)
+        #expect(Self.missing("aba", Self.messages("xyz")) == [1, 2, 3])
+    }
+
+    @Test("restored messages push no others out of the room")
+    func retention() {
+        #expect(Self.missing("abcd", Self.messages("xy", from: 5), count: 4) == [3, 4])
+        #expect(Self.missing("abcd", Self.messages("xycd", from: 5), count: 4).isEmpty)
+        #expect(Self.missing("abcd", Self.messages("xy", from: 5), bytes: 6) == [4])
+        #expect(Self.missing("abcd", [], bytes: 6) == [1, 2, 3, 4])
+    }
+
+    @Test("a call that would store an unreadable message, or remove something, is refused")
+    func badCalls() {
+        let room = RoomName("a")
+        let calls: [RestoreCall] = [
+            .publish([PublishCommand(room: room, body: [0xff])]), .order([.clear(room)]),
+            .publish([PublishCommand(room: room, body: [1], terms: TableTerms())]),
+            .order([.schedule(room, ScheduledMessage(id: [1], due: 1, body: []), delay: 0)]),
+        ]
+        for call in calls { #expect(throws: DecodeError.self) { try RestoreCall(decoding: call.encoded()) } }
+    }
+
+    @Test("calls and answers are read as they were written")
+    func roundTrip() throws {
+        let (room, place) = (RoomName([0xff]), SchedulePlace(due: 5, serial: 6))
+        for call in [RestoreCall.history(room, after: 3, limit: .max), .scheduled(room, after: place)] {
+            #expect(try RestoreCall(decoding: call.encoded()) == call)
+        }
+        var answer = RestoreAnswer()
+        (answer.top, answer.retentionCount, answer.retentionBytes, answer.next) = (1, 2, 3, place)
+        (answer.publications, answer.scheduledIDs, answer.outcomes) = (Self.messages("ab"), [[1]], [.tableFull])
+        #expect(try RestoreAnswer(decoding: answer.encoded()) == answer)
+    }
+}
