@@ -520,8 +520,8 @@ package final class Broker: PeerMessageRouter {
         case .copies(let counts): copies.receive(counts)
         case .presence(let partition, let message): receive(message, about: partition, from: node)
 
-        // Between nodes. The node itself handles operators' requests.
-        case .keepalive, .adminRequest, .adminReply: break
+        // Between nodes. The node itself handles operators' requests and quotas.
+        case .keepalive, .adminRequest, .adminReply, .quotaUsage: break
         case .standing(let mayLead): noteStanding(of: node, mayLead)
         case .pulse(let pulse): receivePulse(pulse, from: node)
         case .loads(let loads): controlLeader?.receive(loads, from: node)

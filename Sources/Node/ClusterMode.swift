@@ -35,6 +35,9 @@ extension NodeService {
         try await first.loop.submit { storage.marks.begin(on: first, mesh) }.get()
         // Messages from other nodes are delivered only once there are brokers.
         let relay = try await mesh?.open(node, shards)
+        if let mesh, let quotas = setup.clusterQuotas {
+            try await first.loop.submit { quotas.startReporting(on: first, mesh.links, members) }.get()
+        }
 
         let gossip = configuration.gossips ? try await NodeGossip.start(node, shards) : nil
         if let gossip { parts.add(.gossip) { await gossip.stop() } }

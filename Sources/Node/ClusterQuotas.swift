@@ -97,6 +97,17 @@ final class ClusterQuotas: ClusterQuota {
 
     // MARK: Peers
 
+    /// Starts to report to the other nodes. Called on the loop of the mesh.
+    func startReporting(on shard: Shard, _ mesh: Mesh, _ members: ClusterMembers) {
+        var due = Instant.zero
+        shard.atEveryTick { [self] now, _ in
+            guard due <= now else { return }
+            due = max(due + QuotaLedger.reportInterval, now)
+            guard members.list.featureLevel >= ClusterQuotas.featureLevel else { return }
+            for (node, usage) in ledger.withLock({ $0.reports(at: now) }) { mesh.send(to: node, .quotaUsage(usage)) }
+        }
+    }
+
     func link(to node: NodeID, isUp: Bool) { ledger.withLock { $0.link(to: node, isUp: isUp) } }
 
     func receive(_ usage: QuotaUsage, from node: NodeID) {

@@ -9,6 +9,7 @@ import Primitives
 final class MeshRouter: Sendable {
     private let runtimes: [ShardRuntime]
     private let relay: AdminRelay
+    private let quotas: ClusterQuotas?
     private let events: EventLog
     private let logger: Logger
     private let started = MonotonicClock.now()
@@ -21,6 +22,7 @@ final class MeshRouter: Sendable {
     init(_ node: NodeRuntime, _ shards: BrokerShards, _ relay: AdminRelay) {
         runtimes = shards.runtimes
         self.relay = relay
+        quotas = node.setup.clusterQuotas
         events = node.events
         logger = node.logger
     }
@@ -30,11 +32,14 @@ final class MeshRouter: Sendable {
         switch event {
         case .up(let node, let peer):
             logger.info("link up", metadata: ["peer": "\(peer)"])
+            quotas?.link(to: node, isUp: true)
             for runtime in runtimes { runtime.deliver(.peerUp(node)) }
         case .down(let node, let peer, let reason):
             logger.info("link down", metadata: ["peer": "\(peer)", "reason": "\(reason)"])
             relay.lost(node)
+            quotas?.link(to: node, isUp: false)
             for runtime in runtimes { runtime.deliver(.peerDown(node)) }
+        case .message(let node, .quotaUsage(let usage)): quotas?.receive(usage, from: node)
         case .message(let node, let message):
             if !relay.receive(message, from: node) { deliver(message, from: node) }
         case .refused(let address, let reason, let isStranger):

@@ -76,6 +76,7 @@ struct PeerDecoder {
         case .adminRequest:
             let token = try reader.readVarint()
             return .adminRequest(token: token, try adminRequest())
+        case .quotaUsage: return .quotaUsage(try quotaUsage())
         case .adminReply:
             let token = try reader.readVarint()
             return .adminReply(token: token, try adminReply())

@@ -85,6 +85,7 @@ extension PeerMessage {
         case .controlReply: .controlReply
         case .adminRequest: .adminRequest
         case .adminReply: .adminReply
+        case .quotaUsage: .quotaUsage
         }
     }
 
@@ -177,6 +178,7 @@ extension PeerMessage {
         case .adminReply(let token, let reply):
             writer.writeVarint(token)
             reply.encode(into: &writer)
+        case .quotaUsage(let usage): usage.encode(into: &writer)
         case .keyResults(let results): results.encode(into: &writer)
         case .keyRead(let read): read.encode(into: &writer)
         case .keyReadReply(let reply): reply.encode(into: &writer)

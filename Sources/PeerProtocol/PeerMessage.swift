@@ -76,6 +76,8 @@ package enum PeerMessage: Equatable, Sendable {
     /// feature level 2, and only sent to nodes that are known to support it.
     case adminRequest(token: UInt64, AdminRequest)
     case adminReply(token: UInt64, AdminReply)
+    /// Since feature level 4, and only from nodes that have cluster-wide quotas.
+    case quotaUsage(QuotaUsage)
 
     /// The owner's results for units of a key partition, which are sent as `publish`.
     case keyResults(KeyResults)
