@@ -242,7 +242,7 @@ final class KeyOwner: Owner {
             replica.fail(at: entry.index, "command: \(error)")
             return .unknown
         }
-        guard case .decided(_, sequence, let outcome)? = effects.first else {
+        guard case .decided(_, sequence, let outcome)? = notingFlushes(effects).first else {
             assertionFailure("the outcome of an entry's only unit comes first")
             return .unknown
         }
@@ -317,9 +317,13 @@ final class KeyOwner: Owner {
     override var answersEarly: Bool { ahead != nil }
     override func tellEffects() { tell(effects) }
 
+    private func notingFlushes(_ effects: [KeyPartition.Effect]) -> [KeyPartition.Effect] {
+        effects.count > 1 && context.control.featureLevel >= 4 ? ScriptNote.notingFlushes(effects) : effects
+    }
+
     private func tell(_ effects: [KeyPartition.Effect]) {
         isExpiring = false
-        send(publisher.publish(effects))
+        send(publisher.publish(notingFlushes(effects)))
     }
 
     /// The owner of a room has answered the message of a script.
@@ -365,6 +369,7 @@ final class KeyOwner: Owner {
                 } else {
                     served.append(KeyServed(partition: partition, relay: relay, replies: [row]))
                 }
+            case .flushed(let flushes): context.outbox.events += flushes.map { .scriptFlushed(partition, $0) }
             case .notified(let notification): publisher.announce(notification)
             case .published: assertionFailure("the publisher has taken the messages")
             }

@@ -54,6 +54,8 @@ package struct KeyPartition: Sendable {
         case notified(KeyNotification)
         /// A script has published a message.
         case published(KeyPublication)
+        /// Comes right after the outcome of the unit whose scripts have done this.
+        case flushed([ScriptFlush])
     }
 
     /// The status of a ticket in the answer to `.poll`.
@@ -221,6 +223,9 @@ package struct KeyPartition: Sendable {
         if case .waits(let bytes) = outcome, bytes.count > KeyOutcome.keptMax { kept = .unknown }
         relays.record(relay, sequence, kept, acknowledgedBelow: seen, now: now)
         effects.append(.decided(relay: relay, sequence: sequence, outcome))
+        guard !keyspace.scriptFlushes.isEmpty else { return }
+        effects.append(.flushed(keyspace.scriptFlushes))
+        keyspace.scriptFlushes = []
     }
 
     private mutating func perform(

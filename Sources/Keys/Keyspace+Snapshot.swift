@@ -13,7 +13,7 @@ extension Keyspace {
     ///
     /// - `random`, which is set before each command
     /// - statistics, and uses that the log does not know of: each replica has its own
-    /// - `notifications`, `publications`, `notes` and `served`, which the caller has emptied
+    /// - `notifications`, `publications`, `notes`, `scriptFlushes` and `served`, which the caller has emptied
     /// - `keyBytes`, which follows from the keys
     ///
     /// - Parameter wrote: called after each key. It may take out what has been written.

@@ -67,6 +67,8 @@ package struct Keyspace: Sendable {
     package var publications: [KeyPublication] = []
     /// What scripts tell the nodes of their clients. The caller empties the array.
     var notes: [ScriptNote] = []
+    /// The flushes of the current unit's scripts.
+    var scriptFlushes: [ScriptFlush] = []
     /// Replies to commands that had to wait. The caller empties the array.
     package var served: [ServedWaiter] = []
     /// Nil while nobody asks for the names of changed keys.

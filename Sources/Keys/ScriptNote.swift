@@ -47,12 +47,18 @@ package enum ScriptNote: Equatable, Sendable {
         return .call(database: call.database, shown)
     }
 
-    /// Returns the outcome of a unit with more notes.
-    package static func adding(_ notes: [ScriptNote], to outcome: KeyOutcome) -> KeyOutcome {
-        guard case .replied(var replies) = outcome else { return outcome }
-        let earlier = take(from: &replies)
-        append(earlier + notes, to: &replies)
-        return .replied(replies)
+    /// Returns the effects with a note of each flush in the replies of its unit.
+    package static func notingFlushes(_ effects: [KeyPartition.Effect]) -> [KeyPartition.Effect] {
+        var noted = effects
+        for row in effects.indices.dropFirst() {
+            guard case .flushed(let flushes) = effects[row],
+                case .decided(let relay, let sequence, .replied(var replies)) = effects[row - 1]
+            else { continue }
+            let earlier = take(from: &replies)
+            append(earlier + flushes.map(ScriptNote.flush), to: &replies)
+            noted[row - 1] = .decided(relay: relay, sequence: sequence, .replied(replies))
+        }
+        return noted
     }
 
     static func append(_ notes: [ScriptNote], to replies: inout [UInt8]) {

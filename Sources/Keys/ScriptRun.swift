@@ -130,6 +130,7 @@ struct ScriptRun {
         visits += min(keys.pointee.visits(of: command), 1 << 32)
         let bytesBefore = keys.pointee.keyBytes
         keys.pointee.run(row, command, &reply)
+        if command.count <= 2, reply.bytes.first == UInt8(ascii: "+") { noteIfFlush() }
         let growth = abs(keys.pointee.keyBytes - bytesBefore)
         try call.charge(ScriptRun.callCost + (size + reply.count) / 16 + growth / 64)
         return nil
@@ -213,6 +214,12 @@ struct ScriptRun {
             keys.pointee.notes.append(entry)
         }
         return refusal.text
+    }
+
+    private func noteIfFlush() {
+        guard let keys, keys.pointee.scriptFlushes.count < ScriptNote.callsMax else { return }
+        if command.isWord(0, "flushall") { keys.pointee.scriptFlushes.append(.all) }
+        if command.isWord(0, "flushdb") { keys.pointee.scriptFlushes.append(.database) }
     }
 
     private func tellCall() {
