@@ -92,6 +92,8 @@ package final class Broker: PeerMessageRouter {
     private var nextOwners: Instant
     /// When the next replica may start to be filled.
     private var nextSync = Instant.zero
+    /// The replicas that are being filled.
+    private lazy var fills = ShardCount(partOf: settings.nodeSyncs)
     private var nextRebalance: Instant
     private var nextControl: Instant
 
@@ -211,18 +213,20 @@ package final class Broker: PeerMessageRouter {
         checkLiveness()
         checkHold()
         var evictions = RaftLog.evictedTogether
-        var syncs = settings.parallelSyncs
+        var filling = 0
         for replica in context.replicas.all {
             if evictions > 0 { evictions -= replica.raft.evictMore(atMost: evictions) }
-            if replica.receiver.isFilling { syncs -= 1 }
+            if replica.receiver.isFilling { filling += 1 }
         }
+        fills.set(to: filling)
         for replica in context.replicas.all {
             campaignIfDue(replica)
             if replica.raft.releaseDeferred() || replica.raft.awaitsPromise { replica.mark() }
             housekeep(replica)
-            if syncs > 0, nextSync <= now, replica.receiver.ask() {
-                syncs -= 1
-                nextSync = now + settings.syncInterval
+            if replica.isFaulty, nextSync <= now, fills.ofShard < settings.parallelSyncs,
+                fills.increment(upTo: settings.parallelSyncsPerNode)
+            {
+                if replica.receiver.ask() { nextSync = now + settings.syncInterval } else { fills.decrement() }
             }
         }
         if nextControl <= now {

@@ -134,6 +134,9 @@ package struct BrokerSettings: Sendable {
     package var takeNameAfter = Interval.seconds(5)
     /// How many replicas of this shard are filled at the same time (Redis's parallel-syncs).
     package var parallelSyncs = 1
+    /// The most replicas that all shards fill together, and their count. Nil if the shard is on its own.
+    package var parallelSyncsPerNode = Int.max
+    package var nodeSyncs: (any BoundedCount)?
     /// The least time between the starts of two fillings on this shard, if the first was of `syncBytes` or more.
     package var syncInterval = Interval.milliseconds(500)
     /// After a smaller replica, the next filling starts sooner in proportion, but no sooner than after a tenth of the
@@ -173,6 +176,8 @@ package struct BrokerSettings: Sendable {
     package var scrubInterval = Interval.seconds(24 * 3600)
     /// Bytes of logs that this shard reads per second for comparisons.
     package var comparisonRate = 8 << 20
+    /// The shards that share this rate at the moment. Nil if the shard is on its own.
+    package var nodeComparers: (any BoundedCount)?
     /// How often a relay asks for the results of its open tickets, in case an answer was lost.
     package var pollInterval = Interval.seconds(10)
     /// A node that was away for this long loses its blocked commands, so that they do not pop elements for clients that

@@ -1,3 +1,4 @@
+import Hubs
 import PeerProtocol
 import Primitives
 import Raft
@@ -20,6 +21,7 @@ final class DigestMaker {
 
     private let context: ShardContext
     private var jobs: [Job] = []
+    private lazy var comparers = ShardCount(partOf: context.settings.nodeComparers)
     private var isReading = false
     private var nextRead = Instant.zero
 
@@ -62,6 +64,7 @@ final class DigestMaker {
 
     /// Reads on. Called about every 10 ms.
     func tick() {
+        comparers.set(to: jobs.isEmpty ? 0 : 1)
         guard !jobs.isEmpty, !isReading, context.now >= nextRead else { return }
         jobs.removeAll { $0.replica.isRemoved || $0.replica.isFaulty }
         // The last entry of the digest may still be on its way to this node's disk.
@@ -90,7 +93,7 @@ final class DigestMaker {
             bytes += entry.data.count
         }
         jobs[row].next += LogIndex(entries.count)
-        let time = UInt64(bytes) * 1_000_000_000 / UInt64(context.settings.comparisonRate)
+        let time = UInt64(bytes * max(1, comparers.ofNode)) * 1_000_000_000 / UInt64(context.settings.comparisonRate)
         nextRead = context.now + Interval(nanoseconds: time)
         finish(row)
     }

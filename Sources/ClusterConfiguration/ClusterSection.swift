@@ -27,6 +27,8 @@ extension ClusterConfiguration {
         package var replaceAfter = Interval.seconds(600)
         /// Maximum number of partitions that an event loop copies from or to other nodes at the same time.
         package var parallelSyncs = 1
+        /// The most replicas that all shards of a node fill at the same time. 0: only the limit of each shard holds.
+        package var parallelSyncsPerNode = 0
         /// Minimum time between the starts of two copies that an event loop receives.
         package var syncInterval = Interval.milliseconds(500)
         /// Maximum bytes per second that an event loop sends for copies.
@@ -172,6 +174,12 @@ extension ClusterConfiguration.Cluster {
             .seconds(1)...(.seconds(604_800)),
             "A node that was away for so long is replaced: others get copies of what it kept. A restart or a short "
                 + "outage should not move data."
+        ),
+        .integer(
+            "parallel_syncs_per_node",
+            \.parallelSyncsPerNode,
+            0...1024,
+            "New replicas that all shards of a node fill at the same time; 0: only parallel_syncs holds."
         ),
         .integer(
             "parallel_syncs",

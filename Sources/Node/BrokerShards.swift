@@ -18,6 +18,8 @@ struct BrokerShards: Sendable {
                 shard: shard.index,
                 shards: loops.count
             )
+            settings.nodeSyncs = node.setup.usage.syncs
+            settings.nodeComparers = node.setup.usage.comparers
             settings.publishesByItself = !node.setup.showsBackup
             if node.setup.showsBackup { settings.lifecycleRoom = nil }
             settings.doubt = node.storage.directory.record.doubt

@@ -127,6 +127,7 @@ extension BrokerSettings {
         loadRule.autoBalance = configuration.cluster.autoBalance
         highestFeatureLevel = UInt16(configuration.cluster.highestFeatureLevel)
         parallelSyncs = configuration.cluster.parallelSyncs
+        if case let most = configuration.cluster.parallelSyncsPerNode, most > 0 { parallelSyncsPerNode = most }
         syncInterval = configuration.cluster.syncInterval
         transferRate = configuration.cluster.syncRate
         // Gossip takes some hundred milliseconds to find out which feature level all nodes support.

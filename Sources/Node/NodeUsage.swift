@@ -7,6 +7,8 @@ struct NodeUsage: Sendable {
     let connections = AtomicCount()
     let refusedConnections = AtomicCount()
     let subscriptions = AtomicCount()
+    let syncs = AtomicCount()
+    let comparers = AtomicCount()
     let upgrades: any NodeBucket = LockedBucket()
 }
 
