@@ -45,6 +45,9 @@ struct Simulate: ParsableCommand {
     @Flag(help: "Add a keyed room, a lifecycle room, a mirror of the keys, and dead letters.")
     var tables = false
 
+    @Flag(help: "Add locks that expire, and slow commands that take their time.")
+    var locks = false
+
     @Flag(help: "Go on after a failure.")
     var keepGoing = false
 
@@ -55,9 +58,9 @@ struct Simulate: ParsableCommand {
     var twice = false
 
     func validate() throws {
-        if presence || schedule || tables || restoreMajority, liveness {
+        if presence || schedule || tables || locks || restoreMajority, liveness {
             throw ValidationError(
-                "--presence, --schedule, --tables and --restore-majority need runs in which all faults end"
+                "--presence, --schedule, --tables, --locks and --restore-majority need runs in which all faults end"
             )
         }
         if let plant, PlantedBug(rawValue: plant) == nil { throw ValidationError("no such bug: \(plant)") }
@@ -73,6 +76,7 @@ struct Simulate: ParsableCommand {
             hasPresence: presence,
             hasSchedule: schedule,
             hasTables: tables,
+            hasLocks: locks,
             isTraced: trace
         )
         if let seed {

@@ -312,13 +312,13 @@ extension Simulation {
             switch operation.action {
             case .set(let value): written[key, default: []].insert(value)
             case .increment: increments[key, default: 0] += 1
-            case .get: break
+            case .get, .lock, .renew: break
             }
         }
         for (key, operation) in keyOperations {
             guard let result = operation.result, result != 0 else { continue }
             switch operation.action {
-            case .set: break
+            case .set, .lock, .renew: break
             case .increment where result > increments[key] ?? 0: fail("\(key) was counted to \(result)")
             case .get where result > increments[key] ?? 0 && written[key]?.contains(result) != true:
                 fail("\(key) was read as \(result), which nobody wrote")

@@ -9,6 +9,10 @@ package struct KeyHistory {
         case set(UInt64)
         case increment
         case get
+        /// SET NX with a time to live. The result is 1 if it has set the key, and otherwise 0.
+        case lock(UInt64)
+        /// PEXPIRE. The result is 1 if the key was there.
+        case renew
     }
 
     package struct Operation {
@@ -19,6 +23,8 @@ package struct KeyHistory {
         package var returned: Instant
         /// What it answered: the new value of an increment, what a get saw (0 when nothing).
         package var result: UInt64?
+        /// A key that it has locked or renewed does not expire before this.
+        package var keptUntil = Instant.zero
 
         package init(client: UInt32, action: Action, invoked: Instant, returned: Instant, result: UInt64?) {
             self.client = client
@@ -29,6 +35,28 @@ package struct KeyHistory {
         }
 
         var isUnknown: Bool { returned == .distantFuture }
+    }
+
+    /// The key between two operations.
+    private struct State: Equatable {
+        /// 0 if there is none.
+        var value: UInt64 = 0
+        /// From then on, it may expire at any moment. Only a write brings it back.
+        var keptUntil = Instant.distantFuture
+
+        /// Returns the next state, or nil if the operation cannot have had its result by `horizon`.
+        func after(_ operation: Operation, by horizon: Instant) -> State? {
+            let mayBeGone = value == 0 || keptUntil <= horizon && keptUntil < .distantFuture
+            switch (operation.action, operation.result) {
+            case (.set(let written), _): return State(value: written)
+            case (.increment, let result): return result ?? value + 1 == value + 1 ? State(value: value + 1) : nil
+            case (.get, 0), (.renew, 0): return mayBeGone ? State() : nil
+            case (.get, let result): return result == value ? self : nil
+            case (.lock, 0): return value != 0 ? self : nil
+            case (.lock(let written), _): return mayBeGone ? State(value: written, keptUntil: operation.keptUntil) : nil
+            case (.renew, _): return value != 0 ? State(value: value, keptUntil: operation.keptUntil) : nil
+            }
+        }
     }
 
     package var key: String
@@ -50,11 +78,11 @@ package struct KeyHistory {
         var deepest = 0
         var steps = 0
 
-        func search(_ value: UInt64, _ count: Int) -> Bool {
+        func search(_ state: State, _ count: Int) -> Bool {
             steps += 1
             deepest = max(deepest, count)
             if all.indices.allSatisfy({ done[$0] || all[$0].isUnknown }) { return true }
-            var bits = [value]
+            var bits = [state.value, state.keptUntil.nanoseconds]
             var word: UInt64 = 0
             for index in all.indices {
                 if done[index] { word |= 1 << UInt64(index & 63) }
@@ -70,23 +98,16 @@ package struct KeyHistory {
             for index in all.indices where !done[index] { horizon = min(horizon, all[index].returned) }
             for index in likely where !done[index] && all[index].invoked <= horizon {
                 let operation = all[index]
-                var next = value
-                switch operation.action {
-                case .set(let written): next = written
-                case .increment:
-                    next = value + 1
-                    if let result = operation.result, result != next { continue }
-                case .get: if operation.result != value { continue }
-                }
+                guard let next = state.after(operation, by: horizon) else { continue }
                 done[index] = true
                 if search(next, count + 1) { return true }
                 done[index] = false
                 // A get that fits here changes nothing: if it had come later, all that follows would be the same.
-                if operation.action == .get { return false }
+                if operation.action == .get, next == state { return false }
             }
             return false
         }
-        if search(0, 0) { return nil }
+        if search(State(), 0) { return nil }
         if steps >= 2_000_000 { return nil }
         let lines = all.map { operation in
             let end = operation.isUnknown ? "?" : "\(operation.returned.nanoseconds / 1000)"

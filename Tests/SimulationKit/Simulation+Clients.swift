@@ -46,6 +46,10 @@ extension Simulation {
             let rooms = ["be:hall", clientChance.pick(stored.filter { !swarm.isLonely($0) })]
             for number in 0..<8 { clients.append(Visitor(self, room: rooms[number % 2])) }
         }
+        if options.hasLocks {
+            for role in [LockClient.Role.slow, .holder, .holder, .watcher] { clients.append(LockClient(self, role)) }
+            clients.append(ReadinessProbe(self))
+        }
         if options.hasSchedule { clients.append(Planner(self)) }
         if options.hasTables {
             for _ in 0..<3 { clients.append(TableUser(self)) }

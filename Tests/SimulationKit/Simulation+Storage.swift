@@ -16,6 +16,10 @@ extension Simulation {
             }
             node.appends.append(SimulatedNode.Append(shard: shard, ticket: ticket, items: items))
         case .free(let garbage): garbage.free()
+        case .runSlowCommand where options.hasLocks:
+            // It has a thread of its own, so other jobs do not wait for it.
+            let job = SimulatedNode.Job(shard: shard, request: request)
+            schedule(node, .edge(shard: shard) { [unowned self] _ in carryOut(job, node) }, after: LockClient.slowTime)
         case .read, .saveSnapshot, .encodeState, .digestState, .decodeState, .runSlowCommand, .installSnapshot,
             .dropLog, .discard:
             node.jobs.append(SimulatedNode.Job(shard: shard, request: request))

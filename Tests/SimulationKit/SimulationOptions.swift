@@ -39,6 +39,9 @@ package struct SimulationOptions: Sendable {
     /// Clients change and follow a keyed room, and nodes keep a lifecycle room, a mirror of the keys, and the dead
     /// letters of a consumer that never acknowledges. Not for liveness runs.
     package var hasTables = false
+    /// Clients compete for locks with short times to live, among slow commands that take their time. Not for liveness
+    /// runs.
+    package var hasLocks = false
     /// Keep every event as a line of text.
     package var isTraced = false
     /// The length of the part with faults, in virtual time; nil to draw it.
@@ -53,8 +56,10 @@ package struct SimulationOptions: Sendable {
         hasPresence: Bool = false,
         hasSchedule: Bool = false,
         hasTables: Bool = false,
+        hasLocks: Bool = false,
         isTraced: Bool = false
     ) {
+        self.hasLocks = hasLocks
         self.hasPresence = hasPresence
         self.hasSchedule = hasSchedule
         self.hasTables = hasTables
@@ -76,6 +81,7 @@ package struct SimulationOptions: Sendable {
         if hasPresence { command += " --presence" }
         if hasSchedule { command += " --schedule" }
         if hasTables { command += " --tables" }
+        if hasLocks { command += " --locks" }
         if let planted { command += " --plant \(planted.rawValue)" }
         return command
     }

@@ -119,6 +119,22 @@ struct Swarm {
         // By their numbers of arguments, all commands are slow, or most writes, or none.
         broker.slowElements = chance.pick([2, 3, 20_000, 20_000])
         broker.longApplyBytes = chance.pick([1, 200, 2048])
+        if options.hasLocks { prepareForLocks(&chance) }
+    }
+
+    private static let timelyFaults: [Fault] = [.kill, .reset, .resign, .diskStall]
+    /// No fault makes owners disagree on the time by more than a few milliseconds.
+    var keepsExactTime: Bool { faults.allSatisfy { Swarm.timelyFaults.contains($0) } }
+
+    private mutating func prepareForLocks(_ chance: inout Xoshiro256) {
+        (keyPartitions, broker.keyPartitions) = (1, 1)
+        (broker.keyAck, broker.keyMemory) = (.quorum, MemoryLimit())
+        broker.slowElements = LockClient.slowArguments
+        // Leaves a log to replay.
+        (broker.snapshotEntries, broker.snapshotBytes, broker.cleanup) = (1000, 64 << 20, .seconds(3))
+        guard chance.chance(2, in: 3) else { return }
+        faults = Swarm.timelyFaults.filter { nodes > 1 || !$0.isBetweenNodes }
+        faultSpacing = .milliseconds(900)
     }
 
     /// Nothing holds the room but its messages, and time takes them: it can end, and begin again in another epoch.

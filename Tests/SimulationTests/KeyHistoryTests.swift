@@ -33,6 +33,22 @@ struct KeyHistoryTests {
         )
     }
 
+    @Test("a lock may expire once its time is over, and does not come back")
+    func expiry() {
+        #expect(KeyHistoryTests.violation([(1, .lock(7), 0, 1, 1), (1, .renew, 2, 9, 1), (2, .get, 4, 5, 0)]) == nil)
+        let revived = KeyHistoryTests.violation([
+            (1, .lock(7), 0, 1, 1), (1, .renew, 2, 9, 1), (2, .get, 4, 5, 0), (2, .get, 10, 11, 7),
+        ])
+        #expect(revived != nil)
+        for time: UInt64 in [99, 100] {
+            let later = Instant(nanoseconds: time)
+            var first = KeyHistory.Operation(client: 1, action: .lock(1), invoked: .zero, returned: .zero, result: 1)
+            first.keptUntil = Instant(nanoseconds: 100)
+            let second = KeyHistory.Operation(client: 2, action: .lock(2), invoked: later, returned: later, result: 1)
+            #expect((KeyHistory(key: "k", operations: [first, second]).violation() == nil) == (time == 100))
+        }
+    }
+
     @Test("the judge of histories takes what some order explains")
     func explained() {
         #expect(

@@ -128,6 +128,17 @@ struct SimulationTests {
         #expect(seen[.deadLetter] > 0)
     }
 
+    @Test("locks that expire are linearizable among slow commands, and no node is ready before it has replayed them")
+    func locks() async {
+        var seen = SometimesCounts()
+        let seeds = SimulationTests.seeds(5, thorough: 40)
+        for result in await SimulationTests.run(seeds, SimulationOptions(hasLocks: true)) {
+            #expect(result.isGood, "\(result.report)")
+            seen.merge(result.sometimes)
+        }
+        #expect(seen[.slowCommand] > 0 && seen[.keyHistoryJudged] > 0)
+    }
+
     @Test("a bug that is planted is found", .thorough, arguments: PlantedBug.allCases)
     func planted(bug: PlantedBug) async {
         let limit: UInt64 = 200

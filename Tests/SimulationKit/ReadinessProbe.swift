@@ -1,0 +1,29 @@
+import Broker
+import Primitives
+import Raft
+
+/// Asks nodes whether they are ready, as a load balancer does. None may be before its keys have applied all that their
+/// log had committed at its start.
+final class ReadinessProbe: Client {
+    /// By node.
+    private var starts: [Int: (life: UInt32, committed: LogIndex)] = [:]
+
+    override func begin() {
+        guard simulation.isFaultPhase else { return }
+        for node in simulation.nodes where node.isRunning { probe(node) }
+        after(.milliseconds(10)) { [unowned self] in begin() }
+    }
+
+    private func probe(_ node: SimulatedNode) {
+        let group = GroupID(partition: PartitionID(UInt32(simulation.swarm.partitions)))
+        var isReady: Bool { node.brokers.allSatisfy { $0.status().readiness == .ready } }
+        guard let raft = node.brokers.lazy.compactMap({ $0.raftNode(group) }).first else { return }
+        guard let start = starts[node.index], start.life == node.life else {
+            starts[node.index] = (node.life, isReady ? 0 : raft.commitIndex)
+            return
+        }
+        if raft.appliedIndex < min(start.committed, raft.commitIndex), !raft.isFaulty, isReady {
+            simulation.fail("node \(node.id) is ready at entry \(raft.appliedIndex) of \(start.committed) of its keys")
+        }
+    }
+}
