@@ -37,9 +37,9 @@ struct PeerDecoder {
             let room = try roomName()
             let epoch = try reader.read(UInt64.self)
             return .publications(partition, room, epoch: epoch, try publications())
-        case .acknowledge:
+        case .acknowledge, .detailedAcknowledge:
             let partition = try partition()
-            return .acknowledge(partition, try cursorUpdates())
+            return .acknowledge(partition, try cursorUpdates(hasDetails: tag == .detailedAcknowledge))
         case .owners: return .owners(try ownerships())
         case .copies: return .copies(try missingCopies())
         case .digestRequest:
@@ -180,13 +180,13 @@ struct PeerDecoder {
         let token = try reader.readVarint()
         let room = try roomName()
         let flags = try reader.readByte()
-        let known = FetchRequest.registerFlag | FetchRequest.linearizableFlag
+        let known = FetchRequest.registerFlag | FetchRequest.linearizableFlag | FetchRequest.authorFlag
         guard flags & ~known == 0 else { throw .unknown(field: "fetch flags", value: UInt64(flags)) }
         let epoch = try reader.read(UInt64.self)
         let from = try reader.readVarint()
         let limit = try uint32("fetch limit")
         let subscribers = try uint32("subscribers")
-        return FetchRequest(
+        var request = FetchRequest(
             partition: partition,
             token: token,
             room: room,
@@ -198,6 +198,8 @@ struct PeerDecoder {
             consumer: try reader.readBytes(limit: PeerLimits.consumer, "consumer"),
             subscribers: subscribers
         )
+        if flags & FetchRequest.authorFlag != 0 { request.author = try Author(from: &reader) }
+        return request
     }
 
     private mutating func fetchReply() throws(DecodeError) -> FetchReply {
@@ -216,7 +218,8 @@ struct PeerDecoder {
         let first = try reader.readVarint()
         let next = try reader.readVarint()
         let publications = try publications()
-        let presence = try reader.readByte()
+        let flags = try reader.readByte()
+        let presence = flags & ~FetchReply.detailsFlag
         guard presence <= 2 else { throw .unknown(field: "cursor presence", value: UInt64(presence)) }
         let cursor = presence == 0 ? nil : try reader.readVarint()
         var reply = FetchReply(
@@ -229,6 +232,10 @@ struct PeerDecoder {
             cursor: cursor
         )
         reply.isCursorOfFormerEpoch = presence == 2
+        if flags & FetchReply.detailsFlag != 0 {
+            reply.failures = try FailedAttempts(from: &reader)
+            reply.lineage = try EpochLineage(from: &reader)
+        }
         return reply
     }
 
@@ -254,7 +261,7 @@ struct PeerDecoder {
 
     // MARK: Lists
 
-    private mutating func cursorUpdates() throws(DecodeError) -> [CursorUpdate] {
+    private mutating func cursorUpdates(hasDetails: Bool) throws(DecodeError) -> [CursorUpdate] {
         let count = try elements(atLeast: 11, "cursors")
         var updates: [CursorUpdate] = []
         updates.reserveCapacity(count)
@@ -263,7 +270,8 @@ struct PeerDecoder {
             let consumer = try reader.readBytes(limit: PeerLimits.consumer, "consumer")
             let epoch = try reader.read(UInt64.self)
             let position = Position(epoch: epoch, offset: try reader.readVarint())
-            updates.append(CursorUpdate(room: room, consumer: consumer, position: position))
+            let details = hasDetails ? try CursorDetails(from: &reader) : CursorDetails()
+            updates.append(CursorUpdate(room: room, consumer: consumer, position: position, details: details))
         }
         return updates
     }

@@ -50,6 +50,8 @@ enum PeerTag: UInt8 {
     case uninterested = 8
     case publications = 9
     case acknowledge = 10
+    /// The same with `CursorDetails`. Since feature level 4.
+    case detailedAcknowledge = 85
     case owners = 11
     case keepalive = 12
     case snapshotChunk = 13
@@ -90,7 +92,8 @@ enum PeerTag: UInt8 {
     /// Whether the decoded message keeps slices of the frame's bytes.
     var keepsSlices: Bool {
         switch self {
-        case .publish, .announce, .fetch, .fetched, .uninterested, .publications, .acknowledge, .snapshotChunk,
+        case .publish, .announce, .fetch, .fetched, .uninterested, .publications, .acknowledge, .detailedAcknowledge,
+            .snapshotChunk,
             .keyRead,
             .subscribers, .announceCounted, .channelQuery, .channelReply:
             true

@@ -49,7 +49,7 @@ extension PeerMessage {
         case .fetched: .fetched
         case .uninterested: .uninterested
         case .publications: .publications
-        case .acknowledge: .acknowledge
+        case .acknowledge(_, let updates): updates.hasDetails ? .detailedAcknowledge : .acknowledge
         case .owners: .owners
         case .copies: .copies
         case .replaying: .replaying
@@ -113,13 +113,7 @@ extension PeerMessage {
             writer.write(publications)
         case .acknowledge(let partition, let updates):
             writer.write(partition)
-            writer.writeVarint(UInt64(updates.count))
-            for update in updates {
-                writer.writeBytes(update.room.bytes)
-                writer.writeBytes(update.consumer)
-                writer.write(update.position.epoch)
-                writer.writeVarint(update.position.offset)
-            }
+            updates.encode(into: &writer)
         case .owners(let ownerships):
             writer.writeVarint(UInt64(ownerships.count))
             for ownership in ownerships {
@@ -265,21 +259,27 @@ extension PublishRefusal {
 extension FetchRequest {
     static let registerFlag: UInt8 = 1
     static let linearizableFlag: UInt8 = 2
+    static let authorFlag: UInt8 = 4
 
     func encode(into writer: inout ByteWriter) {
         writer.write(partition)
         writer.writeVarint(token)
         writer.writeBytes(room.bytes)
-        writer.write((register ? FetchRequest.registerFlag : 0) | (linearizable ? FetchRequest.linearizableFlag : 0))
+        let flags = (register ? FetchRequest.registerFlag : 0) | (linearizable ? FetchRequest.linearizableFlag : 0)
+        writer.write(author.isKnown ? flags | FetchRequest.authorFlag : flags)
         writer.write(epoch)
         writer.writeVarint(from)
         writer.writeVarint(UInt64(limit))
         writer.writeVarint(UInt64(subscribers))
         writer.writeBytes(consumer)
+        if author.isKnown { author.encode(into: &writer) }
     }
 }
 
 extension FetchReply {
+    /// In the byte that says whether there is a cursor: failures and lineage follow.
+    static let detailsFlag: UInt8 = 4
+
     func encode(into writer: inout ByteWriter) {
         writer.write(partition)
         writer.writeVarint(token)
@@ -296,8 +296,13 @@ extension FetchReply {
         writer.writeVarint(head.first)
         writer.writeVarint(head.next)
         writer.write(publications)
-        writer.write(UInt8(cursor == nil ? 0 : isCursorOfFormerEpoch ? 2 : 1))
+        let presence: UInt8 = cursor == nil ? 0 : isCursorOfFormerEpoch ? 2 : 1
+        let hasDetails = failures != .zero || !lineage.isEmpty
+        writer.write(hasDetails ? presence | FetchReply.detailsFlag : presence)
         if let cursor { writer.writeVarint(cursor) }
+        guard hasDetails else { return }
+        failures.encode(into: &writer)
+        lineage.encode(into: &writer)
     }
 }
 

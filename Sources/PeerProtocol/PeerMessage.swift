@@ -219,6 +219,8 @@ package struct FetchRequest: Equatable, Sendable {
     package var limit: UInt32
     /// A consumer whose cursor is requested, too, or empty.
     package var consumer: [UInt8]
+    /// The user who would create the cursor. Since feature level 4.
+    package var author = Author.unknown
     /// With `register`: the number of subscribers that the sender has in the room.
     package var subscribers: UInt32
 
@@ -270,6 +272,9 @@ package struct FetchReply: Equatable, Sendable {
     package var mayBeOvertaken = false
     /// The room has begun a new epoch since the cursor last moved.
     package var isCursorOfFormerEpoch = false
+    /// Of the requested cursor. Since feature level 4, like `lineage`.
+    package var failures = FailedAttempts.zero
+    package var lineage = EpochLineage()
 
     package init(
         partition: PartitionID,

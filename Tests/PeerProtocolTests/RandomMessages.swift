@@ -47,20 +47,20 @@ struct RandomMessages {
             )
         case 4: return .announce(partition(), room(), body: slice(300))
         case 5:
-            return .fetch(
-                FetchRequest(
-                    partition: partition(),
-                    token: number(),
-                    room: room(),
-                    register: flip(),
-                    linearizable: flip(),
-                    epoch: random.next(),
-                    from: number(),
-                    limit: UInt32(truncatingIfNeeded: random.next()),
-                    consumer: bytes(30),
-                    subscribers: UInt32(truncatingIfNeeded: random.next())
-                )
+            var request = FetchRequest(
+                partition: partition(),
+                token: number(),
+                room: room(),
+                register: flip(),
+                linearizable: flip(),
+                epoch: random.next(),
+                from: number(),
+                limit: UInt32(truncatingIfNeeded: random.next()),
+                consumer: bytes(30),
+                subscribers: UInt32(truncatingIfNeeded: random.next())
             )
+            request.author = cursorDetails().author
+            return .fetch(request)
         case 6:
             let status: FetchReply.Status = [.ok, .notOwner(node()), .busy, .tooManyCursors][Int(random.below(4))]
             var reply = FetchReply(
@@ -73,6 +73,8 @@ struct RandomMessages {
                 cursor: flip() ? number() : nil
             )
             reply.isCursorOfFormerEpoch = reply.cursor != nil && flip()
+            reply.failures = cursorDetails().failures
+            if flip() { reply.lineage.close(at: Position(epoch: random.next(), offset: number())) }
             return .fetched(reply)
         case 7: return .uninterested(partition(), room())
         case 8: return .publications(partition(), room(), epoch: random.next(), publications())
@@ -83,7 +85,8 @@ struct RandomMessages {
                     CursorUpdate(
                         room: $0.room(),
                         consumer: $0.bytes(30),
-                        position: Position(epoch: $0.random.next(), offset: $0.number())
+                        position: Position(epoch: $0.random.next(), offset: $0.number()),
+                        details: $0.cursorDetails()
                     )
                 }
             )
@@ -363,6 +366,12 @@ struct RandomMessages {
         (0..<random.below(limit + 1)).map { _ in make(&self) }
     }
 
+    private mutating func cursorDetails() -> CursorDetails {
+        guard flip() else { return CursorDetails() }
+        let author = Author(UserKey(user: bytes(8)), limits: UserLimits(rooms: 3, cursors: 300))
+        return CursorDetails(author: author, failures: FailedAttempts(7, at: number()), backlogLimit: number())
+    }
+
     private mutating func publications() -> [Publication] {
         list(20) { Publication(offset: $0.number(), timestamp: $0.number(), body: $0.slice(100)) }
     }
@@ -395,6 +404,7 @@ struct RandomMessages {
         return [
             .appended(at), .duplicate(at), .duplicateUnknownOffset, .sequenceGap(expected: number()),
             .fenced(currentEpoch: number()), .unknownProducer, .limitReached, .scheduled(number()), .scheduleFull,
+            .tooManyRoomsOfUser,
             .removed(number()),
         ][Int(random.below(10))]
     }
