@@ -17,6 +17,29 @@ package enum ReplyEncoder {
         reply.end(&out)
     }
 
+    /// Encodes a result that many clients get, each in a reply with its own id.
+    private static func encode(_ format: ClientFormat, _ body: MessageWriter.Body) -> [UInt8] {
+        var out: [UInt8] = []
+        var fields = MessageWriter(format, &out)
+        body(&fields, &out)
+        fields.end(&out)
+        return out
+    }
+
+    private static func reply(
+        _ id: UInt32,
+        _ method: StaticString,
+        _ number: UInt64,
+        _ format: ClientFormat,
+        encoded: [UInt8],
+        _ out: inout [UInt8]
+    ) {
+        var reply = MessageWriter(format, &out)
+        reply.number("id", 1, UInt64(id), &out)
+        reply.message(method, number, encoded: encoded, &out)
+        reply.end(&out)
+    }
+
     package static func appendError(
         id: UInt32,
         _ error: ClientError,
@@ -63,20 +86,12 @@ package enum ReplyEncoder {
         reply(id, "subscribe", 6, format, &out) { fields, out in write(result, &fields, &out) }
     }
 
-    /// Encodes a result that many clients get, each with its own id.
     package static func encode(_ result: SubscribeResult, as format: ClientFormat) -> [UInt8] {
-        var out: [UInt8] = []
-        var fields = MessageWriter(format, &out)
-        write(result, &fields, &out)
-        fields.end(&out)
-        return out
+        encode(format) { fields, out in write(result, &fields, &out) }
     }
 
     package static func appendSubscribe(id: UInt32, encoded: [UInt8], as format: ClientFormat, to out: inout [UInt8]) {
-        var reply = MessageWriter(format, &out)
-        reply.number("id", 1, UInt64(id), &out)
-        reply.message("subscribe", 6, encoded: encoded, &out)
-        reply.end(&out)
+        reply(id, "subscribe", 6, format, encoded: encoded, &out)
     }
 
     private static func write(_ result: SubscribeResult, _ fields: inout MessageWriter, _ out: inout [UInt8]) {
@@ -175,14 +190,12 @@ package enum ReplyEncoder {
     }
 
     /// Each `client` id may occur only once. As our extension, `cursor` says where the list goes on.
-    package static func appendPresence(
-        id: UInt32,
-        _ clients: [ClientInfo],
-        cursor: UInt64? = nil,
-        as format: ClientFormat = .json,
-        to out: inout [UInt8]
-    ) {
-        reply(id, "presence", 9, format, &out) { fields, out in writePresence(clients, cursor: cursor, &fields, &out) }
+    package static func encode(_ clients: [ClientInfo], cursor: UInt64?, as format: ClientFormat) -> [UInt8] {
+        encode(format) { fields, out in writePresence(clients, cursor: cursor, &fields, &out) }
+    }
+
+    package static func appendPresence(id: UInt32, encoded: [UInt8], as format: ClientFormat, to out: inout [UInt8]) {
+        reply(id, "presence", 9, format, encoded: encoded, &out)
     }
 
     static func writePresence(

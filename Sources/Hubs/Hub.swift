@@ -194,7 +194,7 @@ package final class Hub {
         }
     }
 
-    package func depart(_ job: @escaping WorkBudget.Job) { budget.perform(.departures, job) }
+    package func perform(_ share: WorkBudget.Share, _ job: @escaping WorkBudget.Job) { budget.perform(share, job) }
 
     package var sessionCount: Int { table.openSessions }
     package var roomCount: Int { table.roomCount }

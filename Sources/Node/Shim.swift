@@ -107,14 +107,14 @@ final class Shim: Sendable {
         _ audit: AuditLog?
     ) -> (@Sendable (RESPActions.ChannelUse) -> Void)? {
         guard let audit else { return nil }
-        // The longest comes first.
-        let prefixes = configuration.namespaces.map { ($0.prefixBytes, $0.deliveryClass == .retained) }
+        let index = PrefixIndex(configuration.namespaces.map(\.prefixBytes))
+        let isAudited = configuration.namespaces.map { $0.deliveryClass == .retained }
         let names = ChannelNames(configuration)
         return { use in
             // Nobody can tell which rooms a pattern will match.
             if !use.isPattern {
                 let room = names.room(of: use.name).bytes
-                guard prefixes.first(where: { room.starts(with: $0.0) })?.1 == true else { return }
+                guard let row = index.longestMatch(of: room), isAudited[row] else { return }
             }
             var entry = AuditLog.Entry(
                 use.isPublish ? .publish : .read,

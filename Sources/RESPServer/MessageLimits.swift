@@ -9,6 +9,7 @@ package struct MessageLimits: Sendable {
 
     /// Longest prefix first.
     private let rows: [(prefix: [UInt8], bytes: Int)]
+    private let index: PrefixIndex
     private let other: Int
     /// Payloads up to this size need no search.
     private let smallest: Int
@@ -18,6 +19,7 @@ package struct MessageLimits: Sendable {
     ///   - other: the limit of all other rooms.
     package init(_ prefixes: [(prefix: [UInt8], bytes: Int)] = [], other: Int = .max) {
         rows = prefixes.sorted { $0.prefix.count > $1.prefix.count }
+        index = PrefixIndex(rows.map(\.prefix))
         self.other = other
         smallest = rows.reduce(other) { min($0, $1.bytes) }
     }
@@ -30,7 +32,7 @@ package struct MessageLimits: Sendable {
     }
 
     private func limit(of room: ArraySlice<UInt8>) -> Int {
-        rows.first { room.starts(with: $0.prefix) }?.bytes ?? other
+        index.longestMatch(of: room).map { rows[$0].bytes } ?? other
     }
 
     /// Returns the same limits by the names of channels, which is all that scripts know. Nil if there are none.

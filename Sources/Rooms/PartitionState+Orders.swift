@@ -99,7 +99,6 @@ extension PartitionState {
     /// The messages that are due, but wait because the partition cannot take another room.
     package var blockedCount: Int { schedule.blockedCount }
 
-    package var nextRelease: Timestamp? { schedule.nextDue }
     package func isReleaseDue(at time: Timestamp) -> Bool {
         schedule.nextDue ?? .max <= time || schedule.blockedCount > 0 && roomCount < roomLimit
     }

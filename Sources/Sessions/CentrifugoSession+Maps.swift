@@ -21,12 +21,10 @@ extension CentrifugoSession {
     }
 
     private func send(_ page: TablePage, of kind: MapRequest.Kind, to id: UInt32) {
-        var result = ClientProtocol.SubscribeResult()
-        (result.epoch, result.offset) = (page.position.epoch, page.position.offset)
-        let rows = page.publications.map { EncodedPublication.outgoing($0, isStored: kind == .keys, id: []) }
-        result.map = MapResult(kind, .state, state: rows, next: page.next)
-        let bytes = page.publications.reduce(120) { $0 + $1.body.count + TableQuery.rowOverhead }
-        send(expecting: bytes) { ReplyEncoder.appendSubscribe(id: id, result, as: format, to: &$0) }
+        let result = edge.pages.result(page, of: kind, as: format)
+        send(expecting: result.count + 32) {
+            ReplyEncoder.appendSubscribe(id: id, encoded: result, as: format, to: &$0)
+        }
     }
 
     // MARK: Keyed rooms
@@ -118,7 +116,16 @@ extension CentrifugoSession {
     }
 
     func sendPage(_ id: UInt32, _ request: MapRequest, of map: RosterMap) {
-        send(map.page(query(map.channel, request), at: edge.now), of: map.kind, to: id)
+        let query = query(map.channel, request)
+        asked()
+        edge.broker.perform(.replies) { [self] _ in
+            guard !hasEnded else { return 0 }
+            let page = map.page(query, at: edge.now)
+            send(page, of: map.kind, to: id)
+            answered()
+            edge.loop.needsFlush()
+            return WorkBudget.units(replying: page.publications)
+        }
     }
 
     /// Sends the changes since the client's first page, and subscribes it if that was all of them.

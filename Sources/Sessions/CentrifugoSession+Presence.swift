@@ -34,8 +34,10 @@ extension CentrifugoSession {
                 ReplyEncoder.appendPresenceStats(id: id, clients: page.clients, users: page.users, as: format, to: &$0)
             }
         case .success(let page):
-            let clients = page.members.map { ClientInfo($0) }
-            send { ReplyEncoder.appendPresence(id: id, clients, cursor: page.next, as: format, to: &$0) }
+            let result = edge.pages.result(page, as: format)
+            send(expecting: result.count + 32) {
+                ReplyEncoder.appendPresence(id: id, encoded: result, as: format, to: &$0)
+            }
         case .failure(let error): reply(id, error.clientError)
         }
     }

@@ -82,6 +82,7 @@ package final class ClientEdge {
     private var lastDelivered: EncodedPublication?
     var presencePushes = PresencePushes()
     var rosterMaps = RosterMaps()
+    var pages = EncodedPages()
     var reports = RoomReports()
 
     private var resumable: [ClientSession] = []
@@ -275,9 +276,13 @@ package final class ClientEdge {
         if lastTick + .seconds(1) < now { catchUpEnd = now + .seconds(1) }
         lastTick = now
         let isCatchingUp = now < catchUpEnd
-        due.removeAll(keepingCapacity: true)
         wheel.advance(to: now, due: &due)
+        // Thousands of tokens or pongs may be overdue at once. The rest of them waits for the next tick.
+        let fewestSessions = metrics.activeSessions - ClientEdge.timeoutsPerTick
+        var checked = 0
         for entry in due {
+            guard metrics.activeSessions > fewestSessions else { break }
+            checked += 1
             guard generations[Int(entry.index)] == entry.generation, let connection = connections[Int(entry.index)],
                 connection.armed <= now
             else { continue }
@@ -285,6 +290,7 @@ package final class ClientEdge {
             let next = isCatchingUp ? catchUpEnd : connection.onTimer()
             if next < .distantFuture { arm(connection, at: next) }
         }
+        due.removeFirst(checked)
         resumeWaiting()
         if !presencePushes.isEmpty { catchUpOnPresence() }
         if rosterMaps.count > 0 { tickRosterMaps() }
@@ -303,6 +309,7 @@ package final class ClientEdge {
     }
 
     private static let longestWait = Interval.seconds(50)
+    private static let timeoutsPerTick = 256
 
     /// Returns a random time in the second half of the first interval, so that clients that connected together are not
     /// all pinged at once.

@@ -18,7 +18,7 @@ extension ClientSession {
         hasDeparted = true
         for membership in memberships { stopFollowing(membership) }
         guard isReported || memberships.contains(where: { $0.stay == .keyed }) else { return }
-        edge.broker.depart { [self, memberships] _ in
+        edge.broker.perform(.departures) { [self, memberships] _ in
             for membership in memberships { endStay(membership, "disconnected") }
             if isReported {
                 let more = Array(#","code":\#(code)"#.utf8) + ClientSession.member("reason", reason.utf8)

@@ -9,8 +9,8 @@ package protocol EdgeBroker: AnyObject {
     /// Returns nil at the shard's limit.
     func openSession() -> SessionID?
     func closeSession(_ session: SessionID)
-    /// Runs what follows from the end of a connection: at once, or in a later turn if many connections end together.
-    func depart(_ job: @escaping WorkBudget.Job)
+    /// Runs a job at once, or in a later turn if the shard's budget is used up.
+    func perform(_ share: WorkBudget.Share, _ job: @escaping WorkBudget.Job)
 
     /// Answered by `.published`. `body` is an encoded `MessageBody`.
     func publish(

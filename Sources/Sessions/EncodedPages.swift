@@ -1,23 +1,40 @@
 import ClientProtocol
 import Rooms
 
-/// The page of a table that was sent last, in each format that it was needed in. Clients that ask for the same page are
-/// answered one after the other, so a crowd shares one encoding.
+/// The page that was sent last, in each format that it was needed in. Clients that ask for the same page are answered
+/// one after the other, so a crowd shares one encoding.
 struct EncodedPages {
-    private var last: (page: TablePage, kind: MapRequest.Kind)?
+    private enum Page: Equatable {
+        case table(TablePage, MapRequest.Kind)
+        case presence(PresencePage)
+    }
+
+    private var last: Page?
     private var encodings: [ClientFormat: [UInt8]] = [:]
 
     /// Returns the result of the subscribe command that has asked for the page.
     mutating func result(_ page: TablePage, of kind: MapRequest.Kind, as format: ClientFormat) -> [UInt8] {
-        if last?.kind != kind || last?.page != page { encodings = [:] }
+        shared(.table(page, kind), format) {
+            var result = SubscribeResult()
+            (result.epoch, result.offset) = (page.position.epoch, page.position.offset)
+            let rows = page.publications.map { EncodedPublication.outgoing($0, isStored: kind == .keys, id: []) }
+            result.map = MapResult(kind, .state, state: rows, next: page.next)
+            return ReplyEncoder.encode(result, as: format)
+        }
+    }
+
+    /// Returns the result of a presence command.
+    mutating func result(_ page: PresencePage, as format: ClientFormat) -> [UInt8] {
+        shared(.presence(page), format) {
+            ReplyEncoder.encode(page.members.map { ClientInfo($0) }, cursor: page.next, as: format)
+        }
+    }
+
+    private mutating func shared(_ page: Page, _ format: ClientFormat, encode: () -> [UInt8]) -> [UInt8] {
+        if page != last { encodings = [:] }
         // Comparing with the very same rows next time takes no time.
-        last = (page, kind)
-        if let known = encodings[format] { return known }
-        var result = SubscribeResult()
-        (result.epoch, result.offset) = (page.position.epoch, page.position.offset)
-        let rows = page.publications.map { EncodedPublication.outgoing($0, isStored: kind == .keys, id: []) }
-        result.map = MapResult(kind, .state, state: rows, next: page.next)
-        let bytes = ReplyEncoder.encode(result, as: format)
+        last = page
+        let bytes = encodings[format] ?? encode()
         encodings[format] = bytes
         return bytes
     }

@@ -112,8 +112,9 @@ struct EncoderTests {
             connectionInfo: slice("{}"),
             channelInfo: slice("[]")
         )
+        let members = ReplyEncoder.encode([info], cursor: nil, as: .json)
         #expect(
-            encoded { ReplyEncoder.appendPresence(id: 6, [info], to: &$0) }
+            encoded { ReplyEncoder.appendPresence(id: 6, encoded: members, as: .json, to: &$0) }
                 == #"{"id":6,"presence":{"presence":{"c":{"user":"u","client":"c","conn_info":{},"chan_info":[]}}}}"#
         )
         #expect(

@@ -27,7 +27,8 @@ import Testing
         )
         #expect(encoded { ServerAPI.append(.presence([], cursor: nil), to: &$0) } == #"{"result":{"presence":{}}}"#)
         var out: [UInt8] = []
-        ReplyEncoder.appendPresence(id: 1, [], cursor: 31, as: .protobuf, to: &out)
+        let result = ReplyEncoder.encode([], cursor: 31, as: .protobuf)
+        ReplyEncoder.appendPresence(id: 1, encoded: result, as: .protobuf, to: &out)
         #expect(out == [9, 8, 1, 0x4A, 5, 0xCA, 0x3E, 2] + ascii("1f"))
     }
 

@@ -62,11 +62,11 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         return SessionID(slot: UInt32(isOpen.count - 1), generation: 1)
     }
 
-    /// Nil: departures run at once.
-    var heldDepartures: [WorkBudget.Job]?
+    /// Nil: jobs run at once.
+    var heldJobs: [WorkBudget.Job]?
 
-    func depart(_ job: @escaping WorkBudget.Job) {
-        if heldDepartures == nil { _ = job(.max) } else { heldDepartures?.append(job) }
+    func perform(_ share: WorkBudget.Share, _ job: @escaping WorkBudget.Job) {
+        if heldJobs == nil { _ = job(.max) } else { heldJobs?.append(job) }
     }
 
     func closeSession(_ session: SessionID) {

@@ -139,14 +139,27 @@ struct MapTests {
         let node = try await start()
         let ann = try connect(node)
         _ = ann.ask(#"{"id":2,"subscribe":{"channel":"hall"}}"#, id: 2)
-        await node.onLoop { broker, _ in broker.heldDepartures = [] }
+        await node.onLoop { broker, _ in broker.heldJobs = [] }
         ann.say("no JSON")
         #expect(await node.eventually { broker, _ in broker.openSessions == 0 && broker.visits.count == 2 })
         let visits = await node.onLoop { broker, _ in
-            for job in broker.heldDepartures.take() ?? [] { _ = job(1) }
+            for job in broker.heldJobs.take() ?? [] { _ = job(1) }
             return broker.visits
         }
         #expect(visits.map(\.isEnd) == [false, false, true, true] && Set(visits.map(\.client)).count == 1)
+        await node.stop()
+    }
+
+    @Test("a page of members waits for the shard's budget")
+    func pacedMembers() async throws {
+        let node = try await start()
+        let ann = try connect(node, "?user=ann")
+        _ = ann.ask(#"{"id":2,"subscribe":{"channel":"hall"}}"#, id: 2)
+        await node.onLoop { broker, _ in broker.heldJobs = [] }
+        ann.say(#"{"id":3,"subscribe":{"channel":"users:hall","type":3,"phase":2}}"#)
+        #expect(await node.eventually { broker, _ in broker.heldJobs?.count == 1 })
+        await node.onLoop { broker, _ in for job in broker.heldJobs.take() ?? [] { _ = job(1) } }
+        #expect(value("key", in: ann.text() ?? "") == #""ann""#)
         await node.stop()
     }
 
