@@ -213,6 +213,10 @@ package struct NodeReport: NodeReporting {
                 "the rooms are still in Redis: when all nodes have joined, run vencejo takeover finish"
             )
         }
+        if !report.diskHealthy {
+            let isFull = reports.contains { $0.broker.disk == .full }
+            report.diskProblem = node.disk.isGone ? "lost" : isFull ? "full" : "slow"
+        }
         report.clusterID = node.storage.directory.record.cluster?.description
         report.health = NodeReport.health(
             reports.map(\.broker),

@@ -85,6 +85,7 @@ struct ServeCommand: AsyncParsableCommand {
         } catch {
             output.write("vencejo: \(name) does not start: \(error)\n")
             if let hint = ServeCommand.hint(for: error, configuration.nodes[index]) { output.write(hint + "\n") }
+            if case NodeError.takenOver = error { throw ExitCode(NodeError.configurationStatus) }
             throw ExitCode.failure
         }
     }
