@@ -125,7 +125,7 @@ class Owner {
     final var lastGatheredIndex: LogIndex { replica.raft.lastIndex + LogIndex(queued.count + (hasBatch ? 1 : 0)) }
 
     /// Call it before a command is gathered. An entry has the time of its first command, so it only takes further ones
-    /// for a moment. Otherwise a lock of 2 s that is taken at the end of a disk's stall of 1 s would live for 1 s.
+    /// for a moment. Otherwise a message from the end of a disk's stall of 1 s would expire 1 s too early.
     final func closeOldBatch() {
         if hasBatch, now - batchBegan <= Owner.gatheringTime { return }
         if let entry = takeBatch() { enqueue(entry) }
