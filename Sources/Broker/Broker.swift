@@ -207,6 +207,7 @@ package final class Broker: PeerMessageRouter {
             tellDoubtful()
         }
         hub.mayOrder = featureLevel >= 3
+        hub.hasFeatureLevel4 = featureLevel >= 4
         while let (number, result) = hub.ownReads.popLast() {
             for mirror in context.mirrors { mirror.take(result, to: number) }
         }
@@ -481,7 +482,7 @@ package final class Broker: PeerMessageRouter {
                 context.send(request.reply(.notOwner(otherOwner(request.partition))), to: node)
             }
         case .uninterested(let partition, let room): roomOwner(partition)?.remove(node, from: room)
-        case .acknowledge(let partition, let updates): roomOwner(partition)?.gather { $0.cursors(updates) }
+        case .acknowledge(let partition, let updates): roomOwner(partition)?.receive(updates)
         case .subscribers(let partition, let token, let counts):
             roomOwner(partition)?.receive(counts, token: token, from: node)
         case .patterns(let partition, let token, let counts):

@@ -15,6 +15,8 @@ struct HistoryReads {
         var limit: Int
         /// No message from this offset on is in the answer. Nil for registrations, which go on from any answer.
         var end: UInt64?
+        /// It includes messages that a cursor holds beyond retention.
+        var readsHeld = false
     }
 
     struct Asker {
@@ -49,7 +51,7 @@ struct HistoryReads {
 
 extension RoomOwner {
     /// Reads a history that is no longer in memory. `reply` is the answer without its messages.
-    func readLog(_ scan: LogScan, from: UInt64, limit: Int, _ reply: FetchReply, for node: NodeID) {
+    func readLog(_ scan: LogScan, from: UInt64, limit: Int, readsHeld: Bool, _ reply: FetchReply, for node: NodeID) {
         guard histories.count < context.settings.pendingFetches else {
             var reply = reply
             reply.status = .busy
@@ -60,7 +62,8 @@ extension RoomOwner {
             epoch: reply.head.epoch,
             from: from,
             limit: limit,
-            end: reply.mayBeOvertaken ? min(from + UInt64(limit), reply.head.next) : nil
+            end: reply.mayBeOvertaken ? min(from + UInt64(limit), reply.head.next) : nil,
+            readsHeld: readsHeld
         )
         let deadline = now + context.settings.resendAfter * 2
         if histories.join(part, HistoryReads.Asker(node: node, reply: reply, deadline: deadline)) {
@@ -96,7 +99,8 @@ extension RoomOwner {
         guard !askers.isEmpty else { return }
         // Retention may have removed messages during the read, so the head is computed again. If the room has ended,
         // the messages belong to its former epoch.
-        let head = state.head(of: part.room, at: max(state.now, context.wall))
+        let time = max(state.now, context.wall)
+        let head = part.readsHeld ? state.head(of: part.room) : state.head(of: part.room, at: time)
         let publications = scan?.publications.filter { $0.offset >= head.first } ?? []
         for asker in askers {
             var reply = asker.reply

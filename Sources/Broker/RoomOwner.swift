@@ -22,6 +22,7 @@ final class RoomOwner: Owner {
     private var batch: CommandBatchWriter?
     private var reads = ConfirmedReads<(read: Read, node: NodeID)>()
     var histories = HistoryReads()
+    private var failures = RecentFailures()
     private var endings = RoomEndings()
     private var sweep = SweepSchedule()
     private let releasing = PacedTask(.timers)
@@ -86,6 +87,7 @@ final class RoomOwner: Owner {
         tables.take()?.end()
         audience = Audience(context.settings.channelNames)
         reads = ConfirmedReads()
+        failures = RecentFailures()
         endings.ownershipEnded()
         sweep.finish(isWhole: false)
         adopting = 0
@@ -322,6 +324,25 @@ final class RoomOwner: Owner {
         return size + (1 + size) * audience.listeners(to: command.room).receivers / 64
     }
 
+    // MARK: Cursors
+
+    func receive(_ updates: [CursorUpdate]) {
+        failures.note(updates, at: now)
+        gather { $0.cursors(updates) }
+    }
+
+    private func addCursor(of consumer: [UInt8], to reply: inout FetchReply) {
+        guard let cursor = state.cursor(consumer, in: reply.room) else { return }
+        reply.cursor = cursor
+        reply.isCursorOfFormerEpoch = state.isCursorOfFormerEpoch(consumer, in: reply.room)
+        reply.failures = state.cursorDetails(consumer, in: reply.room).failures
+        if let recent = failures.update(of: consumer, in: reply.room), recent.position.epoch == reply.head.epoch {
+            reply.cursor = max(cursor, recent.position.offset)
+            reply.failures = max(reply.failures, recent.details.failures)
+        }
+        if let claim = state.claim(of: consumer, in: reply.room) { gather { $0.cursors([claim]) } }
+    }
+
     // MARK: Reading
 
     func receive(_ request: FetchRequest, from node: NodeID) {
@@ -364,31 +385,37 @@ final class RoomOwner: Owner {
     private func answer(_ request: FetchRequest, to node: NodeID) {
         let room = request.room
         if request.register, !mayRegister(room) { return context.send(request.reply(.busy), to: node) }
-        if !request.consumer.isEmpty, state.cursor(request.consumer, in: room) == nil, state.refusesCursor(in: room) {
+        if !request.consumer.isEmpty, state.cursor(request.consumer, in: room) == nil,
+            state.refusesCursor(in: room, of: request.author)
+        {
             let isKnown = context.control.featureLevel >= 3
             return context.send(request.reply(isKnown ? .tooManyCursors : .busy), to: node)
         }
         let time = max(state.now, context.wall)
-        let head = state.head(of: room, at: time)
+        let readsHeld = !request.consumer.isEmpty && state.cursorDetails(request.consumer, in: room).backlogLimit > 0
+        let head = readsHeld ? state.head(of: room) : state.head(of: room, at: time)
         var reply = FetchReply(partition: partition, token: request.token, room: room, status: .ok, head: head)
         reply.mayBeOvertaken = !request.register
-        if !request.consumer.isEmpty {
-            reply.cursor = state.cursor(request.consumer, in: room)
-            reply.isCursorOfFormerEpoch = state.isCursorOfFormerEpoch(request.consumer, in: room)
-            if let claim = state.claim(of: request.consumer, in: room) { gather { $0.cursors([claim]) } }
-        }
+        if !request.consumer.isEmpty { addCursor(of: request.consumer, to: &reply) }
         if request.register { audience.register(node, in: room, subscribers: request.subscribers) }
         guard request.from > 0, request.from < head.next, request.limit > 0,
             request.epoch == 0 || request.epoch == head.epoch
         else { return context.send(.fetched(reply), to: node) }
         let limit = min(Int(request.limit), context.settings.historyLimit)
         let from = max(request.from, head.first)
-        switch state.read(room, from: from, limit: limit, maxBytes: context.settings.fetchBytes, at: time) {
+        reply.lineage = state.lineage(of: room)
+        switch state.read(
+            room,
+            from: from,
+            limit: limit,
+            maxBytes: context.settings.fetchBytes,
+            at: readsHeld ? 0 : time
+        ) {
         case .publications(let publications):
             reply.publications = publications
             reply.pass(from, upTo: head.next)
             context.send(.fetched(reply), to: node)
-        case .log(let scan): readLog(scan, from: from, limit: limit, reply, for: node)
+        case .log(let scan): readLog(scan, from: from, limit: limit, readsHeld: readsHeld, reply, for: node)
         }
     }
 

@@ -201,7 +201,7 @@ final class RoomRelay: Relay {
                 answer = .success(result.outcome)
             default:
                 // The command was refused because of a limit, or because of earlier commands of its producer.
-                if result.outcome == .limitReached || result.outcome == .tableFull {
+                if [.limitReached, .tableFull, .tooManyRoomsOfUser].contains(result.outcome) {
                     context.counters.publishesRefused += 1
                 }
                 answer = .failure(.refused(result.outcome))
@@ -395,7 +395,7 @@ final class RoomRelay: Relay {
             let error = isDegraded ? RequestError.noQuorum : .busy
             return context.tell(.fetched(token: fetch.token, fetch.room, .failure(error)), to: hub)
         }
-        let request = FetchRequest(
+        var request = FetchRequest(
             partition: partition,
             token: 0,
             room: fetch.room,
@@ -406,6 +406,7 @@ final class RoomRelay: Relay {
             limit: fetch.limit,
             consumer: known(fetch.consumer)
         )
+        request.author = fetch.author
         ask(.fetch(request, hub: hub, fetch), until: fetch.deadline)
     }
 

@@ -113,7 +113,7 @@ extension Hub {
             from: subscription.next,
             limit: UInt32(open),
             linearizable: false,
-            consumer: [],
+            consumer: subscription.consumer?.nameForReads ?? [],
             .catchUp(table.session(slot), subscription.room, serial: subscription.serial)
         )
     }

@@ -78,12 +78,23 @@ extension Hub {
         return position.offset - min(position.offset, subscription.settled)
     }
 
+    /// Stores the session's cursor at once, with these failed attempts unless it knows of later ones.
+    package func storeCursor(_ session: SessionID, _ room: HubRoomID, failures: FailedAttempts) {
+        guard hasFeatureLevel4, table.isOpen(session), let row = table.row(session.slot, room),
+            table[session.slot, row].mode != .starting, let consumer = table[session.slot, row].consumer
+        else { return }
+        consumer.details.failures = max(consumer.details.failures, failures)
+        remember(table[session.slot, row], isUrgent: true)
+    }
+
     /// Stores the position of a named consumer.
     func remember(_ subscription: SessionTable.Subscription, at offset: UInt64? = nil, isUrgent: Bool = false) {
-        guard !subscription.consumer.isEmpty else { return }
+        guard let consumer = subscription.consumer else { return }
         let state = table[subscription.room]
         let position = Position(epoch: state.epoch, offset: offset ?? subscription.acknowledged)
-        let update = CursorUpdate(room: state.name, consumer: subscription.consumer, position: position)
+        if consumer.details.failures.offset <= position.offset { consumer.details.failures = .zero }
+        let details = hasFeatureLevel4 ? consumer.details : CursorDetails()
+        let update = CursorUpdate(room: state.name, consumer: consumer.name, position: position, details: details)
         ask(.acknowledge(state.partition, update, isUrgent: isUrgent), state.partition)
     }
 
@@ -131,23 +142,23 @@ extension Hub {
         limit: UInt32,
         linearizable: Bool,
         consumer: [UInt8],
+        author: Author = .unknown,
         until deadline: Instant = .distantFuture,
         _ purpose: FetchPurpose
     ) {
         let state = table[room]
-        fetch(
-            RoomRequest.Fetch(
-                partition: state.partition,
-                room: state.name,
-                linearizable: linearizable,
-                epoch: state.epoch,
-                from: from,
-                limit: limit,
-                consumer: consumer,
-                deadline: deadline
-            ),
-            purpose
+        var request = RoomRequest.Fetch(
+            partition: state.partition,
+            room: state.name,
+            linearizable: linearizable,
+            epoch: state.epoch,
+            from: from,
+            limit: limit,
+            consumer: consumer,
+            deadline: deadline
         )
+        request.author = supported(author)
+        fetch(request, purpose)
     }
 
     private func fetch(_ request: RoomRequest.Fetch, _ purpose: FetchPurpose) {
@@ -159,6 +170,11 @@ extension Hub {
 
     func fetched(_ token: UInt64, _ name: RoomName, _ result: Result<FetchReply, RequestError>) {
         guard let purpose = fetches.removeValue(forKey: token) else { return }
+        var result = result
+        if case .success(var reply) = result, !reply.lineage.isEmpty {
+            reply.lineage.mark(&reply.publications)
+            result = .success(reply)
+        }
         switch purpose {
         case .history(let token, let reverse, let limit, let since):
             if reverse, limit > 0, case .success(let reply) = result {
@@ -184,9 +200,10 @@ extension Hub {
                 finishHistory(token, name, result, isBackwards: true)
             }
         case .cursor(let request, let room, let serial, let options):
-            guard subscriptionRow(request.session, room, serial) != nil else { return }
+            guard let row = subscriptionRow(request.session, room, serial) else { return }
             switch result {
             case .success(let reply):
+                table[request.session.slot, row].consumer?.details.failures = reply.failures
                 start(request, room, options, cursor: reply.cursor, ofFormerEpoch: reply.isCursorOfFormerEpoch)
             case .failure(let error): failSubscribe(request, room, options, error)
             }
@@ -222,7 +239,8 @@ extension Hub {
                     start.begin(atFirst: reply.head.first)
                 } else if reply.head.first > start.offset + 1 {
                     if start.wasRecovering || !options.fromBeginning {
-                        start.gap = Gap(from: start.offset + 1, to: reply.head.first - 1, reason: .trimmed)
+                        let reason = start.gap?.reason ?? .trimmed
+                        start.gap = Gap(from: start.offset + 1, to: reply.head.first - 1, reason: reason)
                     }
                     start.offset = reply.head.first - 1
                 }

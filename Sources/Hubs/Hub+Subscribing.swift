@@ -28,7 +28,7 @@ extension Hub {
     private func makeSubscription(_ room: HubRoomID, _ options: SubscribeOptions) -> SessionTable.Subscription {
         var subscription = SessionTable.Subscription(room: room, serial: UInt32(truncatingIfNeeded: nextToken()))
         subscription.ackWindow = options.ackWindow
-        subscription.consumer = options.ackWindow == nil ? [] : options.consumer
+        subscription.consumer = NamedConsumer(options)
         return subscription
     }
 
@@ -128,13 +128,14 @@ extension Hub {
             )
             return
         }
-        if !table[slot, row].consumer.isEmpty {
+        if table[slot, row].consumer != nil {
             fetch(
                 room,
                 from: 0,
                 limit: 0,
                 linearizable: true,
                 consumer: options.consumer,
+                author: options.author,
                 until: options.deadline,
                 .cursor(token, room, serial: serial, options)
             )
@@ -157,7 +158,9 @@ extension Hub {
         let head = state.next - 1
         var start: Start
         if let cursor {
-            start = ofFormerEpoch ? .anew : Start(offset: cursor, wasRecovering: true, hasCursor: true)
+            // A cursor is stored with the messages, so all up to it have survived. Later ones may be lost.
+            start = Start(offset: cursor, wasRecovering: true, hasCursor: !ofFormerEpoch)
+            if ofFormerEpoch { start.gap = Gap(from: 0, to: 0, reason: .epoch) }
         } else if let wanted = options.recover {
             let hasMissedNothing = state.former.contains { $0.epoch == wanted.epoch && wanted.offset <= $0.end }
             if wanted.epoch == 0 || wanted.epoch == state.epoch || hasMissedNothing {
@@ -196,7 +199,7 @@ extension Hub {
             from: start.offset + 1,
             limit: UInt32(settings.historyLimit),
             linearizable: start.isConfirmed,
-            consumer: [],
+            consumer: NamedConsumer(options)?.nameForReads ?? [],
             until: options.deadline,
             .subscribe(token, room, serial: serial, options, start: start)
         )
@@ -212,7 +215,7 @@ extension Hub {
         publications: [Publication]
     ) {
         let slot = token.session.slot
-        guard start.hasCursor || table[slot, row].consumer.isEmpty else {
+        guard start.hasCursor || table[slot, row].consumer == nil else {
             let item = StoringCursor(
                 token: token,
                 room: room,
@@ -226,24 +229,28 @@ extension Hub {
         let window = table[slot, row].ackWindow
         var publications = publications
         if let window, publications.count > Int(window) { publications.removeLast(publications.count - Int(window)) }
-        let next = (publications.last?.offset ?? start.offset) + 1
+        var next = (publications.last?.offset ?? start.offset) + 1
+        let failedAttempts = table[slot, row].consumer?.details.failures.count(at: start.offset + 1) ?? 0
+        if failedAttempts >= options.maxAttempts {
+            table[slot, row].consumer?.exhaustedOffset = start.offset + 1
+            (publications, next) = ([], start.offset + 2)
+        }
         table[slot, row].next = next
         table[slot, row].settled = start.offset
         table[slot, row].acknowledged = start.acknowledged
         let state = table[room]
-        confirm(
-            token,
-            SubscribeResult(
-                room: room,
-                isStored: true,
-                epoch: state.epoch,
-                offset: start.offset,
-                publications: publications,
-                wasRecovering: start.wasRecovering,
-                recovered: start.wasRecovering && start.gap == nil,
-                gap: start.gap
-            )
+        var result = SubscribeResult(
+            room: room,
+            isStored: true,
+            epoch: state.epoch,
+            offset: start.offset,
+            publications: publications,
+            wasRecovering: start.wasRecovering,
+            recovered: start.wasRecovering && start.gap == nil,
+            gap: start.gap
         )
+        result.failedAttempts = failedAttempts
+        confirm(token, result)
         if start.gap != nil { noteGap() }
         if next == state.next, window == nil, state.broadcastIn != turn {
             table.makeLive(slot, row)
@@ -263,7 +270,8 @@ extension Hub {
             from: 0,
             limit: 0,
             linearizable: true,
-            consumer: subscription.consumer,
+            consumer: item.options.consumer,
+            author: item.options.author,
             until: item.options.deadline,
             .storing(item)
         )

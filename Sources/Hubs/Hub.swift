@@ -26,6 +26,8 @@ package final class Hub {
 
     /// Whoever answers the requests knows `RoomOrder`s and tables.
     package var mayOrder = false
+    /// Whoever answers the requests knows `Author`s and `CursorDetails`.
+    package var hasFeatureLevel4 = false
 
     private(set) var now: Instant
     var table = SessionTable()
@@ -162,6 +164,8 @@ package final class Hub {
         return lastToken
     }
 
+    func supported(_ author: Author) -> Author { hasFeatureLevel4 ? author : .unknown }
+
     func noteGap() { gapsAnnounced += 1 }
 
     // MARK: Sessions
@@ -215,7 +219,8 @@ package final class Hub {
         room: RoomName,
         body: ArraySlice<UInt8>,
         producer: ProducerStamp? = nil,
-        idempotencyKey: ArraySlice<UInt8> = []
+        idempotencyKey: ArraySlice<UInt8> = [],
+        author: Author = .unknown
     ) {
         let policy = policy(for: room)
         guard policy.deliveryClass.isLogged else {
@@ -228,7 +233,8 @@ package final class Hub {
             room: room,
             producer: producer,
             idempotencyKey: idempotencyKey,
-            body: stamped(body, policy)
+            body: stamped(body, policy),
+            author: supported(author)
         )
         send(command.encoded(), to: room, token)
     }
@@ -260,6 +266,7 @@ package final class Hub {
         case .schedule(let room, var message, let delay):
             guard stores(room) else { return refuse(.notStored) }
             message.body = Array(stamped(message.body[...], policy(for: room)))
+            message.author = supported(message.author)
             order = .schedule(room, message, delay: delay)
         }
         send(order.encoded(), to: order.room, token)
@@ -276,6 +283,8 @@ package final class Hub {
     /// Sets or removes a key of a room's table. Answered by `.published`.
     package func change(_ token: RequestToken, _ command: PublishCommand) {
         if let error = tableRefusal(command.room) { return directives.append(.published(token, .failure(error))) }
+        var command = command
+        command.author = supported(command.author)
         send(command.encoded(), to: command.room, token)
     }
 

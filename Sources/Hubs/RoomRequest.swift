@@ -41,6 +41,7 @@ package enum RoomRequest: Sendable {
         package var from: UInt64
         package var limit: UInt32
         package var consumer: [UInt8]
+        package var author = Author.unknown
         /// The answer is not needed after this time.
         package var deadline = Instant.distantFuture
 

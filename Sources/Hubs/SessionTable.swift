@@ -80,7 +80,7 @@ struct SessionTable {
         /// Messages up to this offset do not count against the window: they are acknowledged, or lost in a gap, which
         /// nobody acknowledges.
         var settled: UInt64 = 0
-        var consumer: [UInt8] = []
+        var consumer: NamedConsumer?
         /// Tells the answers for a former subscription to the same room from those for this one.
         var serial: UInt32
 
@@ -92,6 +92,7 @@ struct SessionTable {
         /// The number of messages that may be sent before the client has to acknowledge more.
         var windowLeft: Int {
             guard let window = ackWindow else { return .max >> 1 }
+            if let consumer, settled < consumer.exhaustedOffset { return 0 }
             let outstanding = next - 1 - min(settled, next - 1)
             return outstanding >= UInt64(window) ? 0 : Int(UInt64(window) - outstanding)
         }

@@ -12,6 +12,12 @@ package struct SubscribeOptions: Sendable {
     /// A named consumer with a durable cursor, which requires `ackWindow`. If the cursor exists, the subscription
     /// continues after it.
     package var consumer: [UInt8]
+    /// See `CursorDetails` for these two.
+    package var author = Author.unknown
+    package var backlogLimit: UInt64 = 0
+    /// If the consumer's first message has failed this often, it is not delivered, and later ones wait until the caller
+    /// has acknowledged it.
+    package var maxAttempts = Int.max
     /// The subscription only begins once the room's owner has counted it.
     package var isCounted: Bool
     /// How long the start of the subscription may take.
@@ -63,6 +69,8 @@ package struct SubscribeResult: Sendable {
     package var recovered: Bool
     /// The messages that are missing after the requested position.
     package var gap: Gap?
+    /// How often the named consumer has failed to process the message after `offset`.
+    package var failedAttempts = 0
 
     package init(
         room: HubRoomID,
