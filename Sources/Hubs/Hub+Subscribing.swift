@@ -15,8 +15,8 @@ extension Hub {
         guard options.isCounted || table.subscriptionCount(of: session.slot) < settings.subscriptionsPerSession else {
             return fail(.tooManySubscriptions)
         }
-        // The limit of the whole shard is not this client's fault, and the condition is temporary.
-        guard table.subscriptions < settings.maxSubscriptions else { return fail(.busy) }
+        // The limit of the whole node is not this client's fault, and the condition is temporary.
+        guard table.reserveSubscription(limit: settings.maxSubscriptions) else { return fail(.busy) }
         var options = renewing(session, name, options)
         options.takesOver = false
         let room = makeRoom(name)

@@ -30,7 +30,7 @@ package final class Hub {
     package var hasFeatureLevel4 = false
 
     private(set) var now: Instant
-    var table = SessionTable()
+    var table: SessionTable
     var fetches: [UInt64: FetchPurpose] = [:]
     /// Subscriptions whose consumers' positions are not stored yet. They are looked at on each tick.
     var storing: [StoringCursor] = []
@@ -72,6 +72,7 @@ package final class Hub {
 
     package init(settings: HubSettings, now: Instant) {
         self.settings = settings
+        table = SessionTable(nodeSubscriptions: settings.nodeSubscriptions)
         budget = WorkBudget(limit: settings.workLimit)
         self.now = now
     }

@@ -13,8 +13,10 @@ package struct HubSettings: Sendable {
     package var maxSessions = 100_000
     /// The limit for realtime clients. Redis clients have `RESPSettings.subscriptions`.
     package var subscriptionsPerSession = 128
-    /// The limit for the subscriptions of all sessions together.
+    /// The limit for the subscriptions of all sessions of the node.
     package var maxSubscriptions = 2_000_000
+    /// Counts them. Nil if the hub is on its own.
+    package var nodeSubscriptions: (any BoundedCount)?
     /// The limit for the number of different patterns.
     package var maxPatterns = 1000
     /// The most messages in one reply.

@@ -14,7 +14,9 @@ struct SessionTable {
     /// Rooms that may have subscriptions which wait or are behind, so that a tick need not look at all rooms.
     private var restless: [HubRoomID] = []
     private(set) var openSessions = 0
-    private(set) var subscriptions = 0
+    private var subscriptions: ShardCount
+
+    init(nodeSubscriptions: (any BoundedCount)?) { subscriptions = ShardCount(partOf: nodeSubscriptions) }
 
     private struct Session {
         var generation: UInt32 = 0
@@ -241,11 +243,13 @@ struct SessionTable {
         noteRestless(room)
     }
 
+    /// Returns false if the node has `limit` subscriptions. Otherwise, `subscribe` must follow.
+    mutating func reserveSubscription(limit: Int) -> Bool { subscriptions.increment(upTo: limit) }
+
     mutating func subscribe(_ slot: UInt32, _ subscription: Subscription) {
         precondition(row(slot, subscription.room) == nil, "a session is in a room once")
         sessions[Int(slot)].add(subscription)
         rooms[Int(subscription.room)].subscribers += 1
-        subscriptions += 1
     }
 
     /// Replaces a subscription with another one to the same room.
@@ -260,7 +264,7 @@ struct SessionTable {
         detach(slot, row)
         let room = sessions[Int(slot)].remove(at: row).room
         rooms[Int(room)].subscribers -= 1
-        subscriptions -= 1
+        subscriptions.decrement()
         guard rooms[Int(room)].subscribers == 0 else { return false }
         ids[rooms[Int(room)].name] = nil
         freeRooms.append(room)

@@ -1,5 +1,6 @@
 import Broker
 import EventLoops
+import Hubs
 import LogStorage
 import NIOCore
 
@@ -20,6 +21,7 @@ struct BrokerShards: Sendable {
             )
             settings.nodeSyncs = node.setup.usage.syncs
             settings.nodeComparers = node.setup.usage.comparers
+            settings.hub.nodeSubscriptions = node.setup.usage.subscriptions
             settings.publishesByItself = !node.setup.showsBackup
             if node.setup.showsBackup { settings.lifecycleRoom = nil }
             settings.doubt = node.storage.directory.record.doubt

@@ -24,12 +24,13 @@ extension NodeService {
         let events = EventLog()
 
         let runtimes = loops.all.map { shard in
-            let settings = HubSettings(
+            var settings = HubSettings(
                 configuration,
                 shard: shard.index,
                 // All rooms are in one place: Redis.
                 map: PartitionMap(partitions: 1, shards: 1)
             )
+            settings.nodeSubscriptions = setup.usage.subscriptions
             let gateway = GatewayConfiguration(setup, node: identity, shard: shard.index)
             return RedisShard(
                 shard: shard,
