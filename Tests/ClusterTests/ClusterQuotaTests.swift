@@ -18,6 +18,38 @@ extension RealProcesses {
             cluster_publish_rate = 1
             """
 
+        @Test("an SDK is told to try again if a namespace is full, also that of a room which the server gives it")
+        func fullNamespaces() async throws {
+            let personal = "\n[[namespace]]\nprefix = '#'\nanonymous_subscribe = true\ncluster_connections = 2"
+            let options = ProcessCluster.Options(
+                nodes: 1,
+                mode: "standalone",
+                sections: ClusterQuotaTests.quotas + personal
+            )
+            try await ProcessCluster.run(options) { cluster in
+                try await cluster.startAndAwaitReady()
+                func connect(_ user: String) throws -> PlainSocket {
+                    let client = try PlainSocket.connect(cluster.nodes[0].gateway, "/connection/websocket?user=" + user)
+                    client.send(#"{"id":1,"connect":{}}"#)
+                    return client
+                }
+                var id = 1
+                func subscribe(_ client: PlainSocket) async throws -> Int? {
+                    id += 1
+                    client.send(#"{"id":\#(id),"subscribe":{"channel":"acme:a"}}"#)
+                    let reply = try await client.await { $0["id"] as? Int == id }
+                    return (reply["error"] as? [String: Any])?["code"] as? Int
+                }
+                let (ann, bob) = (try connect("ann"), try connect("bob"))
+                #expect(try await subscribe(ann) == nil)
+                #expect(try await subscribe(bob) == 111)
+                let cleo = try connect("cleo")
+                #expect(try await eventually(within: 30) { cleo.closeCode == 3013 })
+                ann.close()
+                #expect(try await eventually(within: 30) { try await subscribe(bob) == nil })
+            }
+        }
+
         @Test("quotas count the clients of all nodes, are shown, and are freed when a client leaves or its node dies")
         func acrossNodes() async throws {
             try await ProcessCluster.run(.init(sections: ClusterQuotaTests.quotas)) { cluster in

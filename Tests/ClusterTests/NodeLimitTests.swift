@@ -111,10 +111,22 @@ extension RealProcesses {
             }
         }
 
+        @Test("a node that may use one processor chooses one shard")
+        func affinity() async throws {
+            let status = try String(contentsOfFile: "/proc/self/status", encoding: .utf8).split(separator: "\n")
+            let allowed = try #require(status.first { $0.hasPrefix("Cpus_allowed_list") }).split { !$0.isNumber }
+            try await ProcessCluster.run(.init(nodes: 1, mode: "standalone", clusterKeys: "threads = 'auto'")) {
+                cluster in
+                let serve = [try Executable.vencejo(), "serve", "--config", cluster.configurationPath]
+                try cluster.start(0, arguments: ["-c", String(allowed[0])] + serve, program: "taskset")
+                #expect(try await eventually(within: 60) { cluster.log(0).contains { $0.contains("node is up") } })
+                #expect(cluster.log(0).contains { $0.contains(" shards=1 ") })
+            }
+        }
+
         @Test("a node whose log nobody reads serves on, counts the dropped lines, and still stops")
         func unreadLog() async throws {
-            var options = ProcessCluster.Options(nodes: 1, mode: "standalone")
-            options.clusterKeys = ""
+            let options = ProcessCluster.Options(nodes: 1, mode: "standalone")
             try await ProcessCluster.run(options) { cluster in
                 let fifo = cluster.directory + "/log"
                 try #require(mkfifo(fifo, 0o600) == 0)
