@@ -11,6 +11,7 @@ package struct DeadLetter {
         user: ArraySlice<UInt8>,
         attempts: UInt64,
         reason: ArraySlice<UInt8>?,
+        hasDisconnected: Bool = false,
         publication: OutgoingPublication
     ) {
         var out: [UInt8] = []
@@ -19,7 +20,7 @@ package struct DeadLetter {
         fields.text("cursor", 0, consumer, &out)
         fields.text("user", 0, user, &out)
         fields.number("attempts", 0, attempts, &out)
-        fields.text("cause", 0, reason == nil ? "timeout" : "nack", &out)
+        fields.text("cause", 0, reason != nil ? "nack" : hasDisconnected ? "disconnect" : "timeout", &out)
         if let reason, !reason.isEmpty { fields.text("reason", 0, reason, &out) }
         fields.message("pub", 0, &out, publication.write)
         fields.end(&out)

@@ -79,12 +79,14 @@ extension Hub {
     }
 
     /// Stores the session's cursor at once, with these failed attempts unless it knows of later ones.
-    package func storeCursor(_ session: SessionID, _ room: HubRoomID, failures: FailedAttempts) {
+    /// Returns false if it has none, or below feature level 4.
+    package func storeCursor(_ session: SessionID, _ room: HubRoomID, failures: FailedAttempts) -> Bool {
         guard hasFeatureLevel4, table.isOpen(session), let row = table.row(session.slot, room),
             table[session.slot, row].mode != .starting, let consumer = table[session.slot, row].consumer
-        else { return }
+        else { return false }
         consumer.details.failures = max(consumer.details.failures, failures)
         remember(table[session.slot, row], isUrgent: true)
+        return true
     }
 
     /// Stores the position of a named consumer.

@@ -167,6 +167,7 @@ extension GatewayConfiguration {
         maxSize = limits.maxSize
         maxQueue = limits.maxQueue
         roomNameBytes = limits.roomNameBytes
+        userLimits = UserLimits(rooms: UInt32(limits.roomsPerUser), cursors: UInt32(limits.cursorsPerUser))
         roomsPerConnection = limits.roomsPerConnection
         httpHead = limits.httpHead
         httpBody = limits.httpBody

@@ -175,6 +175,7 @@ package enum NodeMetrics {
             .counter("webhook_failures_total", "Attempts to send them that failed.", sum: \.forwardFailures),
             .counter("webhook_dead_letters_total", "Messages that webhooks gave up.", sum: \.forwardsGivenUp),
             .counter("webhook_missed_total", "Messages that were gone before they were sent.", sum: \.forwardsMissed),
+            .gauge("webhook_backlog_bytes", "Size of the messages that wait to be sent.", sum: \.forwardBacklogBytes),
             .counter("send_errors_total", "Writes to client connections that failed.", sum: \.sendErrors),
             .counter("client_bytes_in_total", "Bytes read from clients.", sum: \.bytesIn),
             .counter("client_bytes_out_total", "Bytes written to clients.", sum: \.bytesOut),

@@ -14,17 +14,22 @@ import WebSocket
 /// The webhooks and the lifecycle stream whose rooms belong to one shard. Confined to the shard's loop.
 final class ShardForwarders {
     private let broker: Broker
-    private var forwarders: [RoomForwarder] = []
+    private let logger: Logger
+    private var forwarders: [(forwarder: RoomForwarder, subject: String, backlogLine: SeldomLine)] = []
+    private var nextBacklogCheck = Instant.zero
     private var stream: StreamReceiver?
 
     /// Returns nil if the shard has none.
     init?(_ configuration: ClusterConfiguration, _ broker: Broker, _ gateway: GatewayShard, _ logger: Logger) {
         self.broker = broker
+        self.logger = logger
         func isHere(_ room: RoomName) -> Bool {
             broker.settings.hub.map.shard(of: broker.partition(of: room)) == broker.settings.shard
         }
         func add(_ settings: RoomForwarder.Settings, _ receiver: any EventReceiver, as subject: String) {
             var line = SeldomLine()
+            var settings = settings
+            settings.backlogLimit = UInt64(configuration.limits.webhookBacklog)
             let forwarder = RoomForwarder(settings, gateway.edge, receiver) { reason in
                 guard let unwritten = line.take(at: MonotonicClock.now()) else { return }
                 logger.warning(
@@ -32,7 +37,7 @@ final class ShardForwarders {
                     metadata: ["reason": "\(reason)", "since_last": "\(unwritten)"]
                 )
             }
-            forwarders.append(forwarder)
+            forwarders.append((forwarder, subject, SeldomLine()))
         }
         for hook in configuration.webhooks {
             let room = RoomName(configuration.room(of: hook))
@@ -61,14 +66,33 @@ final class ShardForwarders {
     }
 
     func tick() {
-        for forwarder in forwarders {
+        for (forwarder, _, _) in forwarders {
             forwarder.tick(isOwner: broker.hub.takesOrders && broker.owns(forwarder.settings.room))
         }
+        let now = MonotonicClock.now()
+        guard now >= nextBacklogCheck else { return }
+        nextBacklogCheck = now + .seconds(1)
+        for index in forwarders.indices { checkBacklog(index, at: now) }
+    }
+
+    private func checkBacklog(_ index: Int, at now: Instant) {
+        let (forwarder, subject, _) = forwarders[index]
+        let room = forwarder.settings.room
+        let state = broker.owns(room) ? broker.partitionState(broker.partition(of: room)) : nil
+        let backlog = state?.backlog(of: forwarder.consumer, in: room) ?? ConsumerBacklog()
+        guard forwarder.note(backlog), forwarders[index].backlogLine.take(at: now) != nil else { return }
+        logger.warning(
+            "\(subject) is falling behind, and will lose its oldest events at limits.webhook_backlog",
+            metadata: [
+                "undelivered": "\(backlog.messages)", "bytes": "\(backlog.bytes)",
+                "limit": "\(forwarder.settings.backlogLimit)",
+            ]
+        )
     }
 
     func handle(_ directives: [EdgeDirective]) {
         stream?.handle(directives)
-        for forwarder in forwarders { forwarder.handle(directives) }
+        for (forwarder, _, _) in forwarders { forwarder.handle(directives) }
     }
 }
 

@@ -82,6 +82,7 @@ extension CentrifugoSession {
         // Only backends may keep a key for longer than the namespace says.
         var command = request.change(key, .any, rules, from: sender)
         if rules.timeToLive > 0, request.timeToLive > rules.timeToLive { command.terms?.timeToLive = rules.timeToLive }
+        command.author = edge.author(identity, of: request)
         edge.broker.change(token, command)
         asked()
     }

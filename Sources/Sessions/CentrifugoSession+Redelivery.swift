@@ -19,14 +19,40 @@ extension CentrifugoSession {
         edge.arm(connection, at: redelivery.due)
     }
 
-    func beginRedelivery(_ membership: Membership, _ success: Hubs.SubscribeResult) {
-        guard membership.ackWindow != nil, var rules = edge.namespaces.redelivery(membership.namespace) else { return }
+    func redeliveryRules(of membership: Membership) -> RedeliveryRules? {
+        guard var rules = edge.namespaces.redelivery(membership.namespace) else { return nil }
         // A dead letter that fails must not come back as a new one, for ever.
         if RoomName(rules.deadLetterRoom) == membership.name { rules.deadLetterRoom = [] }
-        redeliveries[success.room] = Redelivery(rules, after: success.offset)
+        return rules
+    }
+
+    func beginRedelivery(_ membership: Membership, _ success: Hubs.SubscribeResult) {
+        guard membership.ackWindow != nil, let rules = redeliveryRules(of: membership) else { return }
+        let redelivery = Redelivery(rules, after: success.offset, failed: success.failedAttempts)
+        redeliveries[success.room] = redelivery
+        if redelivery.hasDisconnected { return edge.arm(connection, at: edge.now) }
+        if success.failedAttempts > 0 { edge.metrics.redeliveries += 1 }
         guard let first = success.publications.first, let last = success.publications.last else { return }
         let isStale = first.isStale(at: edge.wall)
         change(redeliveryIn: success.room) { $0.hand(upTo: last.offset, at: edge.now, isStale: isStale) }
+    }
+
+    /// A message is on its way to the consumer. Returns the attempt that it carries.
+    func watch(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 {
+        change(redeliveryIn: room) { $0.hand(upTo: offset, at: edge.now, isStale: isStale) }
+        return redeliveries[room]?.attempt(at: offset) ?? 0
+    }
+
+    /// The open attempt has failed, unless it is the node that goes away. Attempts are counted when they fail and not
+    /// when they begin, so that workers who share a cursor do not use them up by subscribing.
+    func endRedelivery(in room: HubRoomID) {
+        guard let ended = redeliveries.removeValue(forKey: room), !edge.isDraining else { return }
+        storeFailures(of: ended, in: room)
+    }
+
+    private func storeFailures(of redelivery: Redelivery, in room: HubRoomID) {
+        guard let failures = redelivery.failures, edge.broker.storeCursor(id, room, failures: failures) else { return }
+        edge.calledBroker()
     }
 
     /// Reads the messages that are overdue.
@@ -69,6 +95,7 @@ extension CentrifugoSession {
         let gone = min(known.handed, publication.map { $0.offset - 1 } ?? page.publications.last?.offset ?? .max)
         guard let publication, gone <= known.settled else { return giveUp(upTo: gone, membership) }
         guard !known.isExhausted else { return bury(publication, page.epoch, membership, known) }
+        storeFailures(of: known, in: room)
         change(redeliveryIn: room) { $0.repeated(at: edge.now) }
         var again = edge.outgoing(publication, epoch: page.epoch)
         again.attempt = UInt64(known.attempts + 1)
@@ -85,18 +112,22 @@ extension CentrifugoSession {
             user: user[...],
             attempts: UInt64(known.attempts),
             reason: known.complaint?[...],
+            hasDisconnected: known.hasDisconnected,
             publication: edge.outgoing(publication, epoch: epoch)
         )
         let owner = membership.sharesCursor ? [] : user
         // The key is the same at any node, so that a repeat after a timeout or a reconnect writes no second letter.
         let consumer = membership.cursor.isEmpty ? clientID : ConsumerName.make(membership.cursor, of: owner)
-        let digest = (Array(membership.name.bytes) + [0] + consumer).reduce(epoch) { SplitMix64.mix($0 &+ UInt64($1)) }
+        let digest = (Array(membership.name.bytes) + [0] + consumer).reduce(publication.origin(in: epoch)) {
+            SplitMix64.mix($0 &+ UInt64($1))
+        }
         edge.broker.publish(
             ask(about: membership.room),
             room: RoomName(known.rules.deadLetterRoom),
             body: MessageBody(payload: letter.json[...]).encoded()[...],
             producer: nil,
-            idempotencyKey: Array("dead-\(String(digest, radix: 16))-\(publication.offset)".utf8)[...]
+            idempotencyKey: Array("dead-\(String(digest, radix: 16))-\(publication.offset)".utf8)[...],
+            author: .unknown
         )
     }
 

@@ -30,7 +30,8 @@ extension CentrifugoSession {
             room: room,
             body: request.encodedBody(from: sender(of: request, in: room)),
             producer: request.producerStamp,
-            idempotencyKey: request.idempotencyKey
+            idempotencyKey: request.idempotencyKey,
+            author: edge.author(identity, of: request)
         )
         asked()
     }

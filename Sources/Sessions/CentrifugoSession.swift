@@ -74,7 +74,7 @@ final class CentrifugoSession: ClientSession {
 
     override func ended() {
         pausedFrame = nil
-        redeliveries = [:]
+        for room in redeliveries.keys.sorted() { endRedelivery(in: room) }
         state = .connected
     }
 
@@ -460,6 +460,8 @@ final class CentrifugoSession: ClientSession {
             let most = edge.configuration.ackWindow
             let window = wanted.window == 0 ? most : min(wanted.window, most)
             options.ackWindow = window
+            options.maxAttempts = redeliveryRules(of: membership)?.lastAttempt ?? .max
+            options.author = edge.cursorAuthor(identity)
             let isOwn = identity.isAuthenticated && !wanted.isShared && !wanted.cursor.isEmpty
             options.consumer = ConsumerName.make(wanted.cursor, of: isOwn ? identity.user : [])
             membership.ackWindow = window
@@ -546,7 +548,9 @@ final class CentrifugoSession: ClientSession {
             rest.removeFirst()
             budget -= next.body.count + 128
             result.offset = next.offset
-            if let outgoing = edge.outgoing(next, room: room) { result.publications.append(outgoing) }
+            guard var outgoing = edge.outgoing(next, room: room) else { continue }
+            outgoing.attempt = redeliveries[room]?.attempt(at: next.offset) ?? 0
+            result.publications.append(outgoing)
         }
     }
 
@@ -554,11 +558,10 @@ final class CentrifugoSession: ClientSession {
         beginRedelivery(membership, success)
     }
 
-    override func left(_ room: HubRoomID) { if !redeliveries.isEmpty { redeliveries[room] = nil } }
+    override func left(_ room: HubRoomID) { if !redeliveries.isEmpty { endRedelivery(in: room) } }
 
-    override func wasHanded(_ offset: UInt64, in room: HubRoomID, isStale: Bool) {
-        guard !redeliveries.isEmpty else { return }
-        change(redeliveryIn: room) { $0.hand(upTo: offset, at: edge.now, isStale: isStale) }
+    override func wasHanded(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 {
+        redeliveries.isEmpty ? 0 : watch(offset, in: room, isStale: isStale)
     }
 
     override func gaveUp(_ number: UInt64) {

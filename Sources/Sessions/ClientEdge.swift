@@ -497,10 +497,15 @@ package final class ClientEdge {
     func deliver(_ publication: Publication, room: HubRoomID, to session: ClientSession) {
         let record = record(of: room)
         let isStale = publication.isStale(at: wall)
-        session.wasHanded(publication.offset, in: room, isStale: isStale)
+        let attempt = session.wasHanded(publication.offset, in: room, isStale: isStale)
         if isStale { return metrics.drop(record.deliveryClass, .stale) }
         if session.isPaused(room) { return }
         if record.countsDeliveries { count(in: room) { $0.delivered += 1 } }
+        guard attempt == 0 else {
+            var again = encode(publication, room, record)
+            again.attempt = attempt
+            return session.enqueue(again.frame(as: session.form))
+        }
         if lastDelivered?.isSame(publication, room: room, epoch: record.epoch) != true {
             lastDelivered = encode(publication, room, record)
         }
@@ -524,7 +529,8 @@ package final class ClientEdge {
         }
         if record.countsDeliveries { count(in: room) { $0.delivered += 1 } }
         var id: [UInt8] = []
-        messageIDs.append(epoch: record.epoch, offset: publication.offset, isStored: record.isStored, to: &id)
+        let origin = publication.origin(in: record.epoch)
+        messageIDs.append(epoch: origin, offset: publication.offset, isStored: record.isStored, to: &id)
         return EncodedPublication.outgoing(publication, isStored: record.isStored, id: id)
     }
 
@@ -548,7 +554,7 @@ package final class ClientEdge {
     /// Returns a publication for a history. Histories include expired messages.
     func outgoing(_ publication: Publication, epoch: UInt64) -> OutgoingPublication {
         var id: [UInt8] = []
-        messageIDs.append(epoch: epoch, offset: publication.offset, isStored: true, to: &id)
+        messageIDs.append(epoch: publication.origin(in: epoch), offset: publication.offset, isStored: true, to: &id)
         return EncodedPublication.outgoing(publication, isStored: true, id: id)
     }
 

@@ -124,7 +124,8 @@ class ClientSession {
     func entered(_ membership: Membership, _ success: Hubs.SubscribeResult) {}
     func left(_ room: HubRoomID) {}
     /// A message is on its way to this session alone, as are all those of a subscription with acknowledgements.
-    func wasHanded(_ offset: UInt64, in room: HubRoomID, isStale: Bool) {}
+    /// Returns the number of the attempt if the message comes again, and otherwise 0.
+    func wasHanded(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 { 0 }
     /// The session left a room before the broker had answered its subscribe.
     func gaveUp(_ number: UInt64) {}
     /// The room's history has started anew, and the session is no longer in the room.

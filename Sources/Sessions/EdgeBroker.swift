@@ -18,7 +18,8 @@ package protocol EdgeBroker: AnyObject {
         room: RoomName,
         body: ArraySlice<UInt8>,
         producer: ProducerStamp?,
-        idempotencyKey: ArraySlice<UInt8>
+        idempotencyKey: ArraySlice<UInt8>,
+        author: Author
     )
     /// Answered by `.published`.
     func order(_ token: RequestToken, _ order: RoomOrder)
@@ -38,6 +39,9 @@ package protocol EdgeBroker: AnyObject {
     func history(_ token: RequestToken, room: RoomName, since: Position?, limit: Int, reverse: Bool)
     /// Returns how many messages were acknowledged for the first time.
     func acknowledge(_ session: SessionID, room: RoomName, position: Position) throws(RequestError) -> UInt64
+    /// Stores the session's named cursor at once, with these failed attempts unless it knows of later ones.
+    /// Returns false if it has none, or below feature level 4.
+    func storeCursor(_ session: SessionID, _ room: HubRoomID, failures: FailedAttempts) -> Bool
     /// Makes a subscribed session a member of the room. If it `watches`, it is named in `.presenceChanged`.
     func enter(_ session: SessionID, room: RoomName, as member: PresenceMember, watches: Bool)
     /// Answered by `.presenceAnswered`.

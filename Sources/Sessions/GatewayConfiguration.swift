@@ -33,6 +33,7 @@ package struct GatewayConfiguration: Sendable {
     package var maxQueue = 64
     package var roomNameBytes = 255
     package var roomsPerConnection = 128
+    package var userLimits = UserLimits()
     package var httpHead = 16 << 10
     package var httpBody = 1 << 20
     /// The default and the largest acknowledgement window of a client.

@@ -46,6 +46,7 @@ package struct GatewayMetrics: Sendable {
     package var forwardFailures: UInt64 = 0
     package var forwardsGivenUp: UInt64 = 0
     package var forwardsMissed: UInt64 = 0
+    package var forwardBacklogBytes = 0
     package var sendErrors: UInt64 = 0
     package var flushes: UInt64 = 0
     package var bytesIn: UInt64 = 0

@@ -107,7 +107,8 @@ final class PlainSession: ClientSession {
             room: target,
             body: MessageBody(payload: payload[...]).encoded()[...],
             producer: nil,
-            idempotencyKey: []
+            idempotencyKey: [],
+            author: edge.author(identity)
         )
         asked()
     }

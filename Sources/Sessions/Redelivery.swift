@@ -1,4 +1,5 @@
 import Primitives
+import Rooms
 
 /// What happens to a message that a consumer does not acknowledge.
 package struct RedeliveryRules: Sendable, Equatable {
@@ -13,6 +14,8 @@ package struct RedeliveryRules: Sendable, Equatable {
         self.attempts = attempts
         self.deadLetterRoom = deadLetterRoom
     }
+
+    var lastAttempt: Int { deadLetterRoom.isEmpty ? .max : attempts }
 }
 
 /// Watches the first message that a consumer has not acknowledged in one room.
@@ -31,16 +34,27 @@ struct Redelivery {
     private(set) var attempts = 1
     /// What the consumer has said of the last attempt. Nil if it was silent.
     private(set) var complaint: [UInt8]?
+    /// The last attempt was made in a former subscription of the consumer.
+    private(set) var hasDisconnected = false
     private(set) var due = Instant.distantFuture
     /// The number of the request to the broker that is about the first open message.
     private(set) var request: UInt64?
 
-    init(_ rules: RedeliveryRules, after offset: UInt64) {
+    /// - Parameter failed: how often former subscriptions have failed to process the message after `offset`.
+    init(_ rules: RedeliveryRules, after offset: UInt64, failed: Int = 0) {
         self.rules = rules
-        (settled, handed) = (offset, offset)
+        (settled, handed, attempts) = (offset, offset, failed + 1)
+        // The hub withholds such a message, so its dead letter is due at once.
+        if failed >= rules.lastAttempt { (handed, attempts, due, hasDisconnected) = (offset + 1, failed, .zero, true) }
     }
 
-    var isExhausted: Bool { !rules.deadLetterRoom.isEmpty && attempts >= rules.attempts }
+    var isExhausted: Bool { attempts >= rules.lastAttempt }
+
+    /// What to store if the current attempt fails. Nil if no message is open.
+    var failures: FailedAttempts? { handed > settled ? FailedAttempts(attempts, at: settled + 1) : nil }
+
+    /// The number that a message carries: 0 unless it comes again.
+    func attempt(at offset: UInt64) -> UInt64 { offset == settled + 1 && attempts > 1 ? UInt64(attempts) : 0 }
 
     /// Doubles with each attempt, so that a consumer whose database is down is not asked all the time.
     private var patience: Interval { rules.timeout * min(1 << UInt64(min(attempts - 1, 8)), Redelivery.longestFactor) }
@@ -53,7 +67,7 @@ struct Redelivery {
 
     mutating func settle(upTo offset: UInt64, at now: Instant) {
         guard offset > settled else { return }
-        (settled, attempts, complaint, request) = (offset, 1, nil, nil)
+        (settled, attempts, complaint, request, hasDisconnected) = (offset, 1, nil, nil, false)
         due = handed > settled ? now + patience : .distantFuture
     }
 

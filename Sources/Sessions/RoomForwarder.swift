@@ -33,6 +33,8 @@ package final class RoomForwarder {
         package let events: [String]
         /// Nil: a message is repeated until it is taken, and there is no letter room.
         package let attempts: Int?
+        /// Bytes of unsent messages that the room keeps even beyond its retention.
+        package var backlogLimit: UInt64 = 0
 
         package init(name: String, room: RoomName, events: [String] = [], attempts: Int? = nil) {
             self.name = name
@@ -60,6 +62,8 @@ package final class RoomForwarder {
     private static let firstPause = Interval.milliseconds(250)
     private static let longestPause = Interval.seconds(30)
     private static let lettersMax = 10_000
+    /// A cursor that is not stored for days stops holding messages, because its webhook has probably been removed.
+    private static let renewal = Interval.seconds(3600)
     static let retry = MessageBody(payload: Array(#""retry""#.utf8)[...]).encoded()[...]
 
     package static func letterRoom(of name: String) -> RoomName { RoomName("$webhook:" + name) }
@@ -86,6 +90,8 @@ package final class RoomForwarder {
     private var suspectsUpTo: UInt64 = 0
     private var nextAttempt = Instant.zero
     private var nextLetterRead = Instant.zero
+    private var nextRenewal = Instant.zero
+    private var backlogBytes = 0
     /// Letters and messages take turns, or a busy room would keep the letters waiting for ever.
     private var isLettersTurn = false
 
@@ -105,16 +111,37 @@ package final class RoomForwarder {
     /// Call it about every 10 ms.
     package func tick(isOwner: Bool) {
         if !isOwner { stop() } else if session == nil, nextAttempt <= edge.now { start() }
+        if nextRenewal <= edge.now { storeCursor(.zero) }
         advance()
+    }
+
+    /// Clients cannot name this cursor, because theirs have either no user or one that is not empty.
+    package var consumer: [UInt8] { Array("webhook \(settings.name)".utf8) + [ConsumerName.separator] }
+
+    /// Takes the current backlog for the metrics, and returns whether it deserves a warning.
+    package func note(_ backlog: ConsumerBacklog) -> Bool {
+        edge.metrics.forwardBacklogBytes += Int(backlog.bytes) - backlogBytes
+        backlogBytes = Int(backlog.bytes)
+        // The cursor is stored once a second, so even a healthy receiver can exceed a very short retention.
+        return settings.backlogLimit > 0
+            && (backlog.bytes >= settings.backlogLimit / 10 || backlog.exceedsRetention && failures > 0)
+    }
+
+    private func storeCursor(_ failures: FailedAttempts) {
+        guard let session, let room = subscriptions[.room]?.room,
+            edge.broker.storeCursor(session, room, failures: failures)
+        else { return }
+        nextRenewal = edge.now + RoomForwarder.renewal
+        edge.calledBroker()
     }
 
     private func start() {
         guard let opened = edge.broker.openSession() else { return }
         session = opened
-        // Clients cannot name this cursor, because theirs have either no user or one that is not empty.
-        let consumer = Array("webhook \(settings.name)".utf8) + [ConsumerName.separator]
         let options = SubscribeOptions(fromBeginning: true, ackWindow: 1024, consumer: consumer, patience: .endless)
-        edge.broker.subscribe(token(.room, opened), room: settings.room, options: options)
+        var holding = options
+        holding.backlogLimit = settings.backlogLimit
+        edge.broker.subscribe(token(.room, opened), room: settings.room, options: holding)
         if settings.attempts != nil {
             edge.broker.subscribe(token(.letters, opened), room: letterRoom, options: options)
         }
@@ -142,6 +169,10 @@ package final class RoomForwarder {
             switch directive {
             case .subscribed(let token, _, .success(let result)) where token.session == session:
                 subscriptions[Number(rawValue: token.command) ?? .room] = result
+                if token.command == Number.room.rawValue {
+                    (failures, nextRenewal) = (result.failedAttempts, .zero)
+                    if failures > 0 { suspectsUpTo = result.offset + 1 }
+                }
                 if let gap = result.gap { note(gap, in: result.room) }
                 take(result.publications, in: result.room)
             case .subscribed(let token, let room, .failure(let error)) where token.session == session:
@@ -160,8 +191,10 @@ package final class RoomForwarder {
 
     private func note(_ gap: Gap, in room: HubRoomID) {
         guard room == subscriptions[.room]?.room else { return }
-        // After a new epoch, nobody knows how many are missing.
-        miss(gap.to >= max(gap.from, 1) ? gap.to - max(gap.from, 1) + 1 : 1, "see the room's retention")
+        guard gap.to > 0 else {
+            return warn("\(settings.room) has a new epoch: if its data was restored, unsent messages may be lost")
+        }
+        miss(gap.to + 1 - max(gap.from, 1), "see limits.webhook_backlog and the room's retention")
     }
 
     private func miss(_ count: UInt64, _ hint: String) {
@@ -244,6 +277,7 @@ package final class RoomForwarder {
         send(events, in: session) { [self] reason in
             guard let reason else { return settle(upTo: events.last?.offset) }
             failures += 1
+            storeCursor(FailedAttempts(failures, at: events[0].offset))
             suspectsUpTo = max(suspectsUpTo, events.last?.offset ?? 0)
             let pause = min(RoomForwarder.firstPause * (1 << UInt64(min(failures - 1, 16))), RoomForwarder.longestPause)
             nextAttempt = edge.now + pause

@@ -47,7 +47,7 @@ struct MessageIDs {
         prefix = text
     }
 
-    /// Appends the id of a message: its position if it is stored, and otherwise the next number of this shard.
+    /// Appends the id of a message: the position at which it was stored, or else the next number of this shard.
     mutating func append(epoch: UInt64, offset: UInt64, isStored: Bool, to out: inout [UInt8]) {
         out.reserveCapacity(out.count + 40)
         if isStored {
@@ -68,6 +68,8 @@ struct EncodedPublication {
     let record: RoomRecord
     let publication: Publication
     let id: [UInt8]
+    /// Not 0 if the message comes again. Set it before a frame is made.
+    var attempt: UInt64 = 0
     /// The message is larger than all that may wait for a connection. Clients get a notice in its place.
     let isSkipped: Bool
     /// While a room's class changes, its messages may be of both kinds.
@@ -92,7 +94,7 @@ struct EncodedPublication {
         self.deflater = record.isDeflated ? deflater : nil
         var id: [UInt8] = []
         let isStored = record.isStored && publication.offset > 0
-        ids.append(epoch: record.epoch, offset: publication.offset, isStored: isStored, to: &id)
+        ids.append(epoch: publication.origin(in: record.epoch), offset: publication.offset, isStored: isStored, to: &id)
         self.id = id
     }
 
@@ -158,7 +160,8 @@ struct EncodedPublication {
             return make(.text) { PlainEncoder.appendDelivery(body.payload, payload, to: &$0) }
         }
         let format = form.format
-        let outgoing = EncodedPublication.outgoing(publication, isStored: isStored, id: id)
+        var outgoing = EncodedPublication.outgoing(publication, isStored: isStored, id: id)
+        outgoing.attempt = attempt
         return make(format.opcode) {
             PushEncoder.appendPublication(channel: record.name, outgoing, as: format, to: &$0)
         }

@@ -98,7 +98,7 @@ struct ServerCalls {
     }
 
     /// Gives a scheduled message its id, if the backend has not. With the idempotency key as the id, a repeated request
-    /// replaces the first one.
+    /// is the same as the first one.
     private func name(_ step: inout ServerCall) {
         guard case .publish(var request) = step, request.schedule?.id.isEmpty == true else { return }
         let key = request.idempotencyKey
@@ -197,7 +197,14 @@ struct ServerCalls {
             guard edge.configuration.letterRooms.contains(room) else {
                 return Failure(ClientError(code: 102, message: "no [[webhook]] has this name"))
             }
-            edge.broker.publish(token, room: room, body: RoomForwarder.retry, producer: nil, idempotencyKey: [])
+            edge.broker.publish(
+                token,
+                room: room,
+                body: RoomForwarder.retry,
+                producer: nil,
+                idempotencyKey: [],
+                author: .unknown
+            )
         case .broadcast, .batch, .report: preconditionFailure("these consist of steps")
         }
         return nil
@@ -275,7 +282,9 @@ struct ServerCalls {
         {
             return Failure(status: refusal.status, error: refusal.error)
         }
-        edge.broker.change(token, request.change(request.key ?? [], mode, rules, from: nil))
+        var command = request.change(request.key ?? [], mode, rules, from: nil)
+        command.author = edge.author(identity, of: request)
+        edge.broker.change(token, command)
         return nil
     }
 
@@ -292,12 +301,13 @@ struct ServerCalls {
             return Failure(status: refusal.status, error: refusal.error)
         }
         if let schedule = request.schedule {
-            let message = ScheduledMessage(
+            var message = ScheduledMessage(
                 id: Array(schedule.id),
                 due: schedule.time,
                 idempotencyKey: Array(request.idempotencyKey),
                 body: Array(request.encodedBody())
             )
+            message.author = edge.author(identity, of: request)
             edge.broker.order(token, .schedule(room, message, delay: schedule.delay))
             return nil
         }
@@ -306,7 +316,8 @@ struct ServerCalls {
             room: room,
             body: request.encodedBody(),
             producer: request.producerStamp,
-            idempotencyKey: request.idempotencyKey
+            idempotencyKey: request.idempotencyKey,
+            author: edge.author(identity, of: request)
         )
         return nil
     }

@@ -24,7 +24,9 @@ import Testing
         "NodeSetup": ["cluster.threads", "cluster.io_uring", "cluster.busy_polling"],
         "NodeDoors": ["gateway.listen_backlog", "gateway.rpc_url", "gateway.rpc_routes"],
         "ShimListeners": ["resp.cluster_redirects"],
-        "ShardForwarders": ["lifecycle.stream", "lifecycle.stream_length", "auth.webhook_secret"],
+        "ShardForwarders": [
+            "lifecycle.stream", "lifecycle.stream_length", "auth.webhook_secret", "limits.webhook_backlog",
+        ],
         "NodeStorage, DiskWatch": ["log.sync", "log.min_free_disk"],
         "HeldLog": ["log.backup_hold_size", "log.backup_hold_time"],
         "ClientTokens": ["secret", "keys", "audience", "issuer", "roles"].map { "auth.token_\($0)" },

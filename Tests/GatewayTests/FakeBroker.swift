@@ -90,7 +90,8 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         room: RoomName,
         body: ArraySlice<UInt8>,
         producer: ProducerStamp?,
-        idempotencyKey: ArraySlice<UInt8>
+        idempotencyKey: ArraySlice<UInt8>,
+        author: Author
     ) {
         if isSilent { return silenced.append(token) }
         if let error = nextError {
@@ -226,6 +227,8 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         defer { acknowledged = max(acknowledged, position.offset) }
         return position.offset - min(position.offset, acknowledged)
     }
+
+    func storeCursor(_ session: SessionID, _ room: HubRoomID, failures: FailedAttempts) -> Bool { false }
 
     func enter(_ session: SessionID, room: RoomName, as member: PresenceMember, watches: Bool) {
         members.append((room, session, member, watches))
