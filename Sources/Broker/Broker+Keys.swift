@@ -72,11 +72,8 @@ extension Broker {
     /// Returns a ticket for a unit whose last command may block. It is unique in the node and identifies the hub.
     package func nextTicket() -> UInt64 {
         lastTicket += 1
-        return lastTicket * Broker.hubsMax + UInt64(settings.shard)
+        return lastTicket * UInt64(ShardSet.capacity) + UInt64(settings.shard)
     }
-
-    /// Greater than the number of shards of any node.
-    private static let hubsMax: UInt64 = 64
 
     /// Begins or ends to report changed keys to this shard's clients (`keysChanged`). Reads that follow see at least
     /// the state from which on changes are reported. Only used from feature level 2 on.

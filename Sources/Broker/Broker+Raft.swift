@@ -10,7 +10,10 @@ import Rooms
 extension Broker {
     func pump(_ replica: Replica) {
         replica.raft.advance(to: now)
-        if replica.raft.role == .leader { replica.owner?.propose() }
+        if replica.raft.role == .leader, let owner = replica.owner {
+            replica.raft.throttle(context.congestedPeers)
+            owner.propose()
+        }
         if replica.raft.postponeApplying(ofAtLeast: settings.longApplyBytes) { postponedReplicas.append(replica) }
         if pauseIfOverBudget(replica) { context.skippedReplicas.append(replica) }
         while replica.raft.takeReadyIfAny(into: &replica.ready) {
@@ -56,9 +59,7 @@ extension Broker {
     private func process(_ replica: Replica) {
         replica.owner?.closeReads()
         if let soft = replica.ready.softState { roleChanged(replica, soft) }
-        for message in replica.ready.messages {
-            outbox.peers.append(Envelope(message.to, .raft(replica.group, message)))
-        }
+        for message in replica.ready.messages { context.send(.raft(replica.group, message), to: message.to) }
 
         if replica.ready.mustSync {
             write(replica)
@@ -184,7 +185,7 @@ extension Broker {
             beginServing(replica, owner)
         }
         owner.housekeep()
-        if owner.hasQueued { replica.mark() }
+        if owner.hasQueued || replica.raft.isThrottled { replica.mark() }
         if let rooms = replica.roomOwner, rooms.withState({ $0.hasTableBacklog }),
             !tableBacklogs.contains(where: { $0 === rooms })
         {

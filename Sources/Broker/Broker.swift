@@ -238,7 +238,8 @@ package final class Broker: PeerMessageRouter {
             readiness.judge(context)
             for replica in comparison.tick() { becameDamaged(replica) }
         }
-        if nextKeepalive <= now {
+        // Each shard of the peer hears it, so one for the node is enough.
+        if settings.shard == 0, nextKeepalive <= now {
             nextKeepalive = now + settings.keepalive
             context.broadcast(.keepalive)
         }
@@ -275,7 +276,9 @@ package final class Broker: PeerMessageRouter {
 
     // MARK: Peers
 
-    package func onPeerUp(_ node: NodeID) {
+    /// - Parameter waiting: the bytes that wait for the link. Without it, the link takes everything.
+    package func onPeerUp(_ node: NodeID, waiting: (any SharedCount)? = nil) {
+        context.watchLink(to: node, waiting: waiting)
         if !peers.contains(where: { $0.id == node }) {
             peers.append(Peer(id: node))
             peers.sort { $0.id < $1.id }
@@ -311,6 +314,7 @@ package final class Broker: PeerMessageRouter {
     }
 
     package func onPeerDown(_ node: NodeID) {
+        context.watchLink(to: node, waiting: nil)
         guard let index = peers.firstIndex(where: { $0.id == node }) else { return }
         peers[index].isUp = false
         suspect(index, silent: .zero)
@@ -567,6 +571,7 @@ package final class Broker: PeerMessageRouter {
         isSettling = true
         defer { isSettling = false }
         hub.beginTurn()
+        context.retryWaitingRelays()
         while true {
             while let message = context.loopback.popFirst() { handle(message) }
             if let request = hub.ownPublishes.popLast() {
@@ -601,6 +606,7 @@ package final class Broker: PeerMessageRouter {
             }
             replicasUnderWay.removeAll(keepingCapacity: true)
         }
+        hub.backlog.exchange()
         if !items.isEmpty || !parts.isEmpty {
             let ticket = nextAppendTicket
             nextAppendTicket += 1
@@ -648,33 +654,10 @@ package final class Broker: PeerMessageRouter {
     }
 
     private func receive(_ request: RoomRequest) {
-        switch request {
-        case .publish(let hub, let token, let partition, let command, let deadline, let isCounted):
-            context.relays[rooms: partition]?
-                .publish(command, hub: hub, token: token, deadline: deadline, isCounted: isCounted)
-        case .announce(let partition, let room, let body): context.relays[rooms: partition]?.announce(room, body)
-        case .announceCounted(let hub, let token, let partition, let room, let body):
-            if let owner = ownerHere(partition) {
-                context.tell(.received(token, .success(owner.announce(room, body))), to: hub)
-            } else {
-                context.relays[rooms: partition]?.announceCounted(room, body, hub: hub, token: token)
-            }
-        case .register(let hub, let partition, let room, let count):
-            context.relays[rooms: partition]?.register(room, hub: hub, count: count)
-        case .unregister(let hub, let partition, let room, let count):
-            context.relays[rooms: partition]?.unregister(room, hub: hub, count: count)
-        case .subscriberCount(let hub, let partition, let room, let delta, let token):
-            context.relays[rooms: partition]?.count(room, hub: hub, delta: delta, token: token)
-        case .patterns(let hub, let partition, let changes, let token):
-            context.relays[rooms: partition]?.changePatterns(changes, hub: hub, token: token)
-        case .channelQuery(let hub, let token, let partition, let query):
-            context.relays[rooms: partition]?.ask(query, hub: hub, token: token)
-        case .fetch(let hub, let fetch): context.relays[rooms: fetch.partition]?.fetch(fetch, hub: hub)
-        case .acknowledge(let partition, let update, let isUrgent):
-            context.relays[rooms: partition]?.acknowledge(update, isUrgent: isUrgent)
-        case .presence(let partition, let request): context.relays[rooms: partition]?.neededPresence.receive(request)
-        case .lifecycle(let partition, let visit): context.relays[rooms: partition]?.report(visit)
-        }
+        guard case .announceCounted(let hub, let token, let partition, let room, let body) = request,
+            let owner = ownerHere(partition)
+        else { return context.relays.receive(request) }
+        context.tell(.received(token, .success(owner.announce(room, body))), to: hub)
     }
 
     /// Returns the owner of a partition of rooms if it is on this shard and the relay uses it too. A request to it

@@ -10,6 +10,10 @@ package struct BrokerCounters: Sendable {
     /// Connections and joins that the lifecycle room has not been told of.
     package var visitsDropped: UInt64 = 0
     package var fannedOut: UInt64 = 0
+    /// Messages of rooms that relays have passed to this node's hubs, however many of these wanted them.
+    package var broadcasts: UInt64 = 0
+    /// Messages for other nodes that their links had no room for.
+    package var messagesShed: UInt64 = 0
     package var entriesProposed: UInt64 = 0
     package var fetches: UInt64 = 0
     package var gapsRepaired: UInt64 = 0

@@ -153,8 +153,10 @@ package struct BrokerSettings: Sendable {
     /// Limits for guaranteed publishes in flight from this shard to one partition.
     package var publishWindow = 16_384
     package var publishWindowBytes = 16 << 20
-    /// Guaranteed publishes in flight from this shard to all partitions.
+    /// Guaranteed publishes in flight from all shards of this node to all partitions.
     package var pendingPublishes = 65_536
+    package var pendingBytes = 64 << 20
+    package var link = LinkLimits(capacity: 64 << 20)
     /// The most bytes gathered into one log entry.
     package var batchBytes = 128 << 10
     /// While a partition has this many uncommitted entries, further publishes are gathered for the next one.

@@ -31,6 +31,7 @@ struct CommandStream {
     private var attempt: UInt32 = 1
     /// How many of `commands` were sent in this attempt.
     private var sent = 0
+    private var sentBytes = 0
 
     init(relay: RelayID) { self.relay = relay }
 
@@ -65,7 +66,7 @@ struct CommandStream {
     /// Marks all undecided commands to be sent again.
     mutating func restart() {
         attempt += 1
-        sent = 0
+        (sent, sentBytes) = (0, 0)
     }
 
     /// True if the refusal concerns the current attempt.
@@ -74,18 +75,25 @@ struct CommandStream {
     }
 
     /// Returns the next unsent commands of this attempt as one message of bounded size.
-    mutating func next(for partition: PartitionID) -> PublishStream? {
-        guard hasUnsent else { return nil }
+    ///
+    /// - Parameter window: how much may be sent and undecided. The last command may exceed its bytes.
+    mutating func next(
+        for partition: PartitionID,
+        window: Backlog.Amount = Backlog.Amount(commands: .max, bytes: .max)
+    ) -> PublishStream? {
+        let (end, room) = (min(commands.count, window.commands), min(window.bytes - sentBytes, 1 << 20))
+        guard sent < end, room > 0 else { return nil }
         var batch: [ArraySlice<UInt8>] = []
-        batch.reserveCapacity(min(commands.count - sent, 4096))
+        batch.reserveCapacity(min(end - sent, 4096))
         var bytes = 0
         let first = base + UInt64(sent)
-        while sent < commands.count, bytes < 1 << 20, batch.count < 4096 {
+        while sent < end, bytes < room, batch.count < 4096 {
             let command = commands[sent].bytes
             batch.append(command)
             bytes += command.count
             sent += 1
         }
+        sentBytes += bytes
         return PublishStream(
             partition: partition,
             relay: relay,
@@ -123,10 +131,13 @@ struct CommandStream {
     }
 
     /// Removes the decided commands at the start of the stream, and returns their number.
+    @discardableResult
     mutating func removeDecided() -> Int {
         var removed = 0
         while !commands.isEmpty, commands[0].isDecided {
-            byteCount -= commands.removeFirst().bytes.count
+            let bytes = commands.removeFirst().bytes.count
+            byteCount -= bytes
+            if removed < sent { sentBytes -= bytes }
             removed += 1
         }
         base += UInt64(removed)

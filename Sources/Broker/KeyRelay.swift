@@ -31,11 +31,11 @@ final class KeyRelay: Relay {
     /// Tickets whose replies have arrived. The partition may forget them.
     private var served: [UInt64] = []
     private var nextPoll: Instant
-    /// The hubs whose clients cache keys, one bit each.
-    private var trackingHubs: UInt64 = 0
-    /// The shards with rooms that mirror keys, one bit each.
-    private var mirroringShards: UInt64 = 0
-    private var isTracking: Bool { trackingHubs | mirroringShards != 0 }
+    /// The hubs whose clients cache keys.
+    private var trackingHubs = ShardSet()
+    /// The shards with rooms that mirror keys.
+    private var mirroringShards = ShardSet()
+    private var isTracking: Bool { !trackingHubs.isEmpty || !mirroringShards.isEmpty }
 
     init(partition: PartitionID, context: ShardContext) {
         let relay = RelayID(rawValue: context.random.next())
@@ -110,8 +110,10 @@ final class KeyRelay: Relay {
     /// Returns why a unit is not accepted, or nil if it is.
     func refusal(ofUnit unit: ArraySlice<UInt8>) -> RequestError? {
         if context.lacksMemory(partition), KeyUnit.takesMemory(unit) { return .noMemory }
-        return refusal(of: unit)
+        return refusal(of: unit, isPaced: true)
     }
+
+    override func freesSpace(_ unit: ArraySlice<UInt8>) -> Bool { !KeyUnit.takesMemory(unit) }
 
     /// Sends a unit to the owner. Units run in the order of these calls.
     func execute(_ unit: ArraySlice<UInt8>, hub: Int, token: RequestToken, deadline: Instant) {
@@ -171,6 +173,8 @@ final class KeyRelay: Relay {
 
     private func send(request token: UInt64) {
         guard let question = requests[token], owner != nil else { return }
+        // The next tick tries again.
+        if case .read(let unit, _, _) = question, unit.count >= PeerMessage.bulkBytes, isLinkFull { return }
         requests.noteSent(token, at: now)
         switch question {
         case .read(let unit, _, _), .poll(let unit, _): sendToOwner(unit, token)
@@ -189,6 +193,8 @@ final class KeyRelay: Relay {
             if case .part = question { return prepareForNextOwner(reply.token) }
             return requests.noteUnsent(reply.token)
         }
+        // The owner or its link has no room at the moment. Redis clients expect to wait rather than to be refused.
+        if case .busy = reply.status { return requests.noteUnsent(reply.token) }
         requests.remove(reply.token)
         switch (question, reply.status) {
         case (.read(let unit, let hub, let token), .ok(.unknown)) where fetchesParts:
@@ -233,9 +239,9 @@ final class KeyRelay: Relay {
     /// The same for a shard's mirrors.
     func mirror(at shard: Int, _ isOn: Bool) { changeTracking(\.mirroringShards, shard, isOn) }
 
-    private func changeTracking(_ bits: ReferenceWritableKeyPath<KeyRelay, UInt64>, _ shard: Int, _ isOn: Bool) {
+    private func changeTracking(_ set: ReferenceWritableKeyPath<KeyRelay, ShardSet>, _ shard: Int, _ isOn: Bool) {
         let wasTracking = isTracking
-        if isOn { self[keyPath: bits] |= 1 << UInt64(shard) } else { self[keyPath: bits] &= ~(1 << UInt64(shard)) }
+        if isOn { self[keyPath: set].insert(shard) } else { self[keyPath: set].remove(shard) }
         if wasTracking != isTracking { tellOwnerOfTracking() }
     }
 
@@ -250,11 +256,11 @@ final class KeyRelay: Relay {
 
     /// Takes the way that answers take, and thus keeps their order.
     private func tellTrackingHubs(_ changes: KeyChanges, by author: CommandStream.Command? = nil) {
-        for hub in 0..<context.settings.shards where trackingHubs & (UInt64(1) << UInt64(hub)) != 0 {
+        for hub in trackingHubs {
             // Another hub would take the token for one of its own.
             context.answer(.keysChanged(changes, by: author?.hub == hub ? author?.token : nil), to: hub)
         }
-        for shard in 0..<context.settings.shards where mirroringShards & (UInt64(1) << UInt64(shard)) != 0 {
+        for shard in mirroringShards {
             context.post(.keysChanged(changes), to: shard)
         }
     }

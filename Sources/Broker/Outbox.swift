@@ -49,8 +49,11 @@ package struct Outbox {
 package struct Envelope: Sendable {
     package let to: NodeID
     package let message: PeerMessage
+    /// What the broker has added to the link's count of waiting bytes. Whoever takes the message takes this off.
+    package let countedBytes: Int
 
-    init(_ to: NodeID, _ message: consuming PeerMessage) {
+    init(_ to: NodeID, _ message: consuming PeerMessage, countedBytes: Int = 0) {
+        self.countedBytes = countedBytes
         self.to = to
         self.message = message
     }

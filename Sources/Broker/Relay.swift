@@ -1,3 +1,4 @@
+import DequeModule
 import Hubs
 import PeerProtocol
 import Primitives
@@ -30,6 +31,13 @@ class Relay {
     private final var stream: CommandStream
     /// When the owner last answered the stream, or was first sent a command.
     private final var lastProgress: Instant
+    /// Since when the owner has left the stream unanswered, if that was for so long that it is being sent again.
+    private final var stalledAt: Instant?
+    /// Messages outside of the stream that wait for room in the link, and their size.
+    private final var held: Deque<PeerMessage> = []
+    private final var heldBytes = 0
+    /// This relay's part of the node's backlog.
+    private final var charged = Backlog.Amount()
     /// True if the relay is in `context.markedRelays`.
     private final var isMarked = false
 
@@ -53,6 +61,8 @@ class Relay {
     func settingsChanged() {}
     /// Tells the client that a command cannot be answered in time.
     func fail(_ command: CommandStream.Command, _ error: RequestError) {}
+    /// Whether the command may use the disk's reserve, so that a full disk can be emptied.
+    func freesSpace(_ command: ArraySlice<UInt8>) -> Bool { false }
     /// Does periodic work. Called about every 10 ms.
     func tick() { tickOwner() }
 
@@ -76,8 +86,10 @@ class Relay {
         owner = node
         ownerTerm = term
         lostAt = nil
+        stalledAt = nil
         if isDegraded {
             isDegraded = false
+            charge()
             context.outbox.events.append(.restored(partition))
         }
         restartStream()
@@ -105,6 +117,7 @@ class Relay {
     private final func tickOwner() {
         if owner == nil, !isDegraded, let lostAt, now - lostAt > context.settings.degradedAfter {
             isDegraded = true
+            charge()
             context.outbox.events.append(.degraded(partition))
             degraded()
         }
@@ -112,10 +125,11 @@ class Relay {
             // The commands may have been lost with the owner's former term, or on the link. They are sent again, and
             // the partition recognizes repeats.
             if stream.awaitsOutcomes, now - lastProgress > context.settings.resendAfter {
+                stalledAt = stalledAt ?? lastProgress
                 lastProgress = now
                 restartStream()
             }
-            if stream.hasUnsent { mark() }
+            if hasUnsent { mark() }
         }
         for command in stream.takeOverdue(at: now) { fail(command, .timeout) }
     }
@@ -129,21 +143,39 @@ class Relay {
     final var nextIfEmpty: UInt64? { stream.nextIfEmpty }
     final func skipDecided() { stream.skipDecided() }
 
+    /// True if the owner is heard, but has not answered any command for as long as clients wait.
+    final var isStuck: Bool {
+        guard let owner, let stalledAt else { return false }
+        return context.isHeard(owner) && now - stalledAt >= context.settings.requestTimeout
+    }
+
     /// Returns why the stream does not accept a command, or nil if it does.
-    final func refusal(of command: ArraySlice<UInt8>) -> RequestError? {
-        if context.lacksRoom(partition) { return .noRoom }
+    ///
+    /// - Parameter isPaced: the command is a Redis client's. These are read more slowly when much is in flight, and do
+    ///   not expect refusals. The limits only hold for them when the stream is stuck, because clients that reconnect
+    ///   after a timeout would let it grow for ever.
+    final func refusal(of command: ArraySlice<UInt8>, isPaced: Bool = false) -> RequestError? {
+        if context.lacksRoom(partition), !freesSpace(command) { return .noRoom }
         if isDegraded { return .noQuorum }
+        if isPaced, !isStuck { return nil }
         let isFull =
-            stream.count >= context.settings.publishWindow
-            || context.commandsUnderWay >= context.settings.pendingPublishes
+            stream.count >= context.settings.publishWindow || context.hub.backlog.isFull
             || stream.byteCount + command.count > context.settings.publishWindowBytes
         return isFull ? .busy : nil
+    }
+
+    /// A degraded relay accepts nothing more, and what it has must not keep other partitions from working.
+    private final func charge() {
+        let amount = Backlog.Amount(commands: stream.count + held.count, bytes: stream.byteCount + heldBytes)
+        let old = charged
+        charged = isDegraded ? Backlog.Amount() : amount
+        context.hub.backlog.replace(old, with: charged)
     }
 
     final func append(_ command: CommandStream.Command) {
         if stream.isEmpty { lastProgress = now }
         stream.append(command)
-        context.commandsUnderWay += 1
+        charge()
         mark()
     }
 
@@ -161,21 +193,56 @@ class Relay {
         context.markedRelays.append(self)
     }
 
-    /// Sends the unsent commands to the owner.
+    private final var hasUnsent: Bool { stream.hasUnsent || !held.isEmpty }
+    final var isLinkFull: Bool { owner.map { context.bytesWaiting(for: $0) > context.settings.link.commands } ?? false }
+
+    /// Sends the owner as much as the link and the stream's window have room for.
     final func flush() {
         isMarked = false
-        guard let owner else { return }
-        while let commands = stream.next(for: partition) { context.send(.publish(commands), to: owner) }
+        // An owner that is merely slow has the commands already, so only a few are repeated until it answers.
+        let bytes = stalledAt == nil ? context.settings.publishWindowBytes : context.settings.batchBytes
+        let window = Backlog.Amount(commands: context.settings.publishWindow, bytes: bytes)
+        while hasUnsent, let owner {
+            guard !isLinkFull else { return context.waitForLink(self) }
+            let commands = stream.next(for: partition, window: window)
+            if let commands { context.send(.publish(commands), to: owner) }
+            guard let message = held.popFirst() else { if commands == nil { return } else { continue } }
+            heldBytes -= message.payloadBytes
+            charge()
+            context.send(message, to: owner)
+        }
     }
 
-    final func noteProgress() { lastProgress = now }
+    /// Sends the owner a message that is never repeated, as soon as the link has room for it.
+    final func sendOnce(_ message: PeerMessage) {
+        if let owner, held.isEmpty, !isLinkFull { return context.send(message, to: owner) }
+        held.append(message)
+        heldBytes += message.payloadBytes
+        charge()
+        mark()
+    }
+
+    /// Removes the messages of `sendOnce` that have not been sent.
+    final func takeHeld() -> Deque<PeerMessage> {
+        defer {
+            (held, heldBytes) = ([], 0)
+            charge()
+        }
+        return held
+    }
+
+    final func noteProgress() { (lastProgress, stalledAt) = (now, nil) }
     final func undecided(_ sequence: UInt64) -> CommandStream.Command? { stream.undecided(sequence) }
 
     final func decide(_ sequence: UInt64) -> (token: RequestToken, hub: Int, isCounted: Bool)? {
         stream.decide(sequence)
     }
 
-    final func removeDecided() { context.commandsUnderWay -= stream.removeDecided() }
+    final func removeDecided() {
+        stream.removeDecided()
+        charge()
+        if stream.hasUnsent { mark() }
+    }
 
     /// The owner refuses the current attempt: either it is not the owner, or earlier commands are missing.
     final func receive(_ refusal: PublishRefusal, from node: NodeID) {

@@ -1,3 +1,4 @@
+import Hubs
 import Primitives
 
 /// The relays of a shard: one for each of its partitions, wherever the owner is.
@@ -33,5 +34,32 @@ final class RelayTable {
     subscript(keys partition: PartitionID) -> KeyRelay? {
         let row = Int(partition.rawValue) - rooms.count
         return keys.indices.contains(row) ? keys[row] : nil
+    }
+
+    /// Gives a hub's request to the relay of its partition.
+    func receive(_ request: RoomRequest) {
+        switch request {
+        case .publish(let hub, let token, let partition, let command, let deadline, let isCounted):
+            self[rooms: partition]?
+                .publish(command, hub: hub, token: token, deadline: deadline, isCounted: isCounted)
+        case .announce(let partition, let room, let body): self[rooms: partition]?.announce(room, body)
+        case .announceCounted(let hub, let token, let partition, let room, let body):
+            self[rooms: partition]?.announceCounted(room, body, hub: hub, token: token)
+        case .register(let hub, let partition, let room, let count):
+            self[rooms: partition]?.register(room, hub: hub, count: count)
+        case .unregister(let hub, let partition, let room, let count):
+            self[rooms: partition]?.unregister(room, hub: hub, count: count)
+        case .subscriberCount(let hub, let partition, let room, let delta, let token):
+            self[rooms: partition]?.count(room, hub: hub, delta: delta, token: token)
+        case .patterns(let hub, let partition, let changes, let token):
+            self[rooms: partition]?.changePatterns(changes, hub: hub, token: token)
+        case .channelQuery(let hub, let token, let partition, let query):
+            self[rooms: partition]?.ask(query, hub: hub, token: token)
+        case .fetch(let hub, let fetch): self[rooms: fetch.partition]?.fetch(fetch, hub: hub)
+        case .acknowledge(let partition, let update, let isUrgent):
+            self[rooms: partition]?.acknowledge(update, isUrgent: isUrgent)
+        case .presence(let partition, let request): self[rooms: partition]?.neededPresence.receive(request)
+        case .lifecycle(let partition, let visit): self[rooms: partition]?.report(visit)
+        }
     }
 }

@@ -1,3 +1,4 @@
+import DequeModule
 import Hubs
 import Keys
 import PeerProtocol
@@ -20,10 +21,9 @@ final class RoomRelay: Relay {
             case live
         }
 
-        /// One bit per hub.
-        var hubs: UInt64 = 0
-        /// One bit for each hub that waits for the owner's answer.
-        var waiting: UInt64 = 0
+        var hubs = ShardSet()
+        /// The hubs that wait for the owner's answer.
+        var waiting = ShardSet()
         var state = State.wanted
         var isStored: Bool
         /// The number of subscribers on all hubs.
@@ -97,6 +97,7 @@ final class RoomRelay: Relay {
     }
 
     override func ownerLost() {
+        for case .announce(_, let room, let body) in takeHeld() { _ = deliverHere(room, body) }
         presence?.hangUp()
         patterns.ownerChanged()
         for name in order { rooms[name]?.state = .wanted }
@@ -164,7 +165,7 @@ final class RoomRelay: Relay {
         // It would never fit into the stream.
         let largest = context.settings.publishWindowBytes
         guard command.bytes.count <= largest else { return fail(command, .messageTooLarge(limit: largest)) }
-        if let refusal = refusal(of: command.bytes) {
+        if let refusal = refusal(of: command.bytes, isPaced: isCounted) {
             context.counters.publishesRefused += 1
             return fail(command, refusal)
         }
@@ -178,6 +179,8 @@ final class RoomRelay: Relay {
         lastPublish = now
         append(command)
     }
+
+    override func freesSpace(_ command: ArraySlice<UInt8>) -> Bool { RoomOrder.onlyRemoves(command) }
 
     override func fail(_ command: CommandStream.Command, _ error: RequestError) {
         context.tell(
@@ -221,7 +224,7 @@ final class RoomRelay: Relay {
             _ = deliverHere(room, body)
             return
         }
-        send(.announce(partition, room, body: body))
+        sendOnce(.announce(partition, room, body: body))
     }
 
     func announceCounted(_ room: RoomName, _ body: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
@@ -246,14 +249,13 @@ final class RoomRelay: Relay {
     // MARK: Registering rooms
 
     func register(_ name: RoomName, hub: Int, count: Int32) {
-        let bit = UInt64(1) << UInt64(hub)
         if rooms[name] == nil {
             rooms[name] = Room(isStored: isStored(name))
             order.append(name)
             hasWanted = true
         }
-        rooms[name]?.hubs |= bit
-        rooms[name]?.waiting |= bit
+        rooms[name]?.hubs.insert(hub)
+        rooms[name]?.waiting.insert(hub)
         rooms[name]?.subscribers += count
         guard let room = rooms[name] else { return }
         switch room.state {
@@ -269,9 +271,9 @@ final class RoomRelay: Relay {
     func unregister(_ name: RoomName, hub: Int, count: Int32) {
         guard rooms[name] != nil else { return assertionFailure("a hub leaves a room that it is not in") }
         rooms[name]?.subscribers -= count
-        rooms[name]?.hubs &= ~(UInt64(1) << UInt64(hub))
-        rooms[name]?.waiting &= ~(UInt64(1) << UInt64(hub))
-        guard rooms[name]?.hubs == 0 else { return tellCount(name) }
+        rooms[name]?.hubs.remove(hub)
+        rooms[name]?.waiting.remove(hub)
+        guard rooms[name]?.hubs.isEmpty == true else { return tellCount(name) }
         if case .registering(let token) = rooms[name]?.state { requests.remove(token) }
         rooms[name] = nil
         compactOrder()
@@ -319,16 +321,14 @@ final class RoomRelay: Relay {
     }
 
     private func answerWaiting(_ name: RoomName) {
-        guard let room = rooms[name], room.waiting != 0 else { return }
-        rooms[name]?.waiting = 0
+        guard let room = rooms[name], !room.waiting.isEmpty else { return }
+        rooms[name]?.waiting = ShardSet()
         let head = RoomHead(epoch: room.epoch, first: 0, next: room.next)
         tell(.registered(name, head: head, live: true), hubs: room.waiting)
     }
 
-    private func tell(_ message: HubMessage, hubs: UInt64) {
-        for hub in 0..<context.settings.shards where hubs & (UInt64(1) << UInt64(hub)) != 0 {
-            context.tell(message, to: hub)
-        }
+    private func tell(_ message: HubMessage, hubs: ShardSet) {
+        for hub in hubs { context.tell(message, to: hub) }
     }
 
     // MARK: Messages of rooms
@@ -340,7 +340,9 @@ final class RoomRelay: Relay {
         guard let room = rooms[name] else { return }
         // Nodes do not learn at the same instant that a room's class has changed. So the message counts, not the class.
         guard epoch != 0 else { return forward(name, epoch: 0, publications) }
-        guard room.state == .live, let first = publications.first, let last = publications.last else { return }
+        guard room.state == .live else { return }
+        // An empty list stands for messages that the owner's link had no room for.
+        guard let first = publications.first, let last = publications.last else { return register(name) }
         if epoch == room.epoch, first.offset == room.next {
             rooms[name]?.next = last.offset + 1
             forward(name, epoch: epoch, publications)
@@ -353,6 +355,7 @@ final class RoomRelay: Relay {
 
     private func forward(_ name: RoomName, epoch: UInt64, _ publications: [Publication]) {
         guard let room = rooms[name], !publications.isEmpty else { return }
+        context.counters.broadcasts += UInt64(publications.count)
         tell(.publications(name, epoch: epoch, publications), hubs: room.hubs)
     }
 
@@ -425,7 +428,7 @@ final class RoomRelay: Relay {
         case .counts(let counts, _, _): context.send(.subscribers(partition, token: token, counts), to: owner)
         case .patterns: tellAllPatterns(token: token)
         case .announce(let room, let body, _, _):
-            context.send(.announceCounted(partition, token: token, room, body: body), to: owner)
+            sendOnce(.announceCounted(partition, token: token, room, body: body))
         case .channels(let query, _, _): context.send(.channelQuery(partition, token: token, query), to: owner)
         }
     }
@@ -525,7 +528,7 @@ final class RoomRelay: Relay {
     }
 
     private func forwardToPatterns(_ name: RoomName, _ publications: [Publication]) {
-        guard !patterns.isEmpty, !name.isHidden else { return }
+        guard !patterns.isEmpty, !name.isHidden, !publications.isEmpty else { return }
         let channel = context.settings.channelNames.channel(of: name)
         for hub in patterns.hubs(matching: channel) { context.tell(.patternPublications(name, publications), to: hub) }
     }

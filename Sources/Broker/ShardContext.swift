@@ -30,6 +30,7 @@ final class ShardContext {
     var seen = NodesSeen()
     /// The other nodes, sorted by id.
     var peers: [Peer]
+    private var links: [(node: NodeID, waiting: any SharedCount)] = []
     /// The logs whose ends may be missing on this node's disk, until they have caught up with their leaders.
     var doubt: LogDoubt
     /// The condition of this node's disk.
@@ -49,8 +50,8 @@ final class ShardContext {
     var markedReplicas: [Replica] = []
     /// Replicas that could not apply anything because this turn's budget was used up.
     var skippedReplicas: [Replica] = []
-    /// The number of commands in the streams of all relays.
-    var commandsUnderWay = 0
+    /// Relays that wait for room in a link, in the order in which they get it.
+    private var waitingRelays: [Relay] = []
     /// When the next chunk of a snapshot may be sent.
     private(set) var transferDue = Instant.zero
     var busyNames: BusyNames
@@ -73,12 +74,14 @@ final class ShardContext {
     }
 
     init(settings: BrokerSettings, now: Instant, wall: Timestamp) {
+        precondition(settings.shards <= ShardSet.capacity, "too many shards")
         self.settings = settings
         shared = settings.shared
         self.now = now
         begunAt = now
         self.wall = wall
         hub = Hub(settings: settings.hub, now: now)
+        hub.backlog = Backlog(limit: Backlog.Amount(commands: settings.pendingPublishes, bytes: settings.pendingBytes))
         random = Xoshiro256(seed: settings.seed)
         busyNames = BusyNames(seed: ~settings.seed)
         // Older members do not understand such votes.
@@ -89,11 +92,18 @@ final class ShardContext {
     // MARK: Messages
 
     func send(_ message: PeerMessage, to node: NodeID) {
-        if node == settings.node {
-            router.receive(message, from: node)
-        } else {
-            outbox.peers.append(Envelope(node, message))
+        guard node != settings.node else { return router.receive(message, from: node) }
+        guard let link = link(to: node) else { return outbox.peers.append(Envelope(node, message)) }
+        let bytes = message.payloadBytes
+        switch settings.link.judge(message, bytes: bytes, behind: link.value, featureLevel: control.featureLevel) {
+        case .send:
+            let counted = bytes < settings.link.smallPayload ? 0 : bytes
+            if counted > 0 { link.add(counted) }
+            return outbox.peers.append(Envelope(node, message, countedBytes: counted))
+        case .replace(let notice): outbox.peers.append(Envelope(node, notice))
+        case .drop: break
         }
+        counters.messagesShed += 1
     }
 
     func post(_ message: ShardMessage, to shard: Int) {
@@ -118,6 +128,34 @@ final class ShardContext {
 
     func broadcast(_ message: PeerMessage) {
         for peer in peers where peer.isUp { outbox.peers.append(Envelope(peer.id, message)) }
+    }
+
+    // MARK: Links
+
+    private func link(to node: NodeID) -> (any SharedCount)? {
+        links.indices.first { links[$0].node == node }.map { links[$0].waiting }
+    }
+
+    func watchLink(to node: NodeID, waiting: (any SharedCount)?) {
+        links.removeAll { $0.node == node }
+        if let waiting { links.append((node, waiting)) }
+    }
+
+    /// The bytes that all shards have sent to the node, and that the network has not taken yet.
+    func bytesWaiting(for node: NodeID) -> Int { link(to: node)?.value ?? 0 }
+
+    /// The nodes whose links have no room for entries.
+    var congestedPeers: [NodeID] { links.compactMap { $0.waiting.value > settings.link.entries ? $0.node : nil } }
+
+    func waitForLink(_ relay: Relay) {
+        if !waitingRelays.contains(where: { $0 === relay }) { waitingRelays.append(relay) }
+    }
+
+    /// Lets the waiting relays try again before all others. The first one goes last, so that each gets its turn.
+    func retryWaitingRelays() {
+        guard let first = waitingRelays.first else { return }
+        markedRelays.insert(contentsOf: waitingRelays.dropFirst() + [first], at: 0)
+        waitingRelays.removeAll(keepingCapacity: true)
     }
 
     // MARK: Disk

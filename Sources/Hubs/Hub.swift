@@ -24,6 +24,16 @@ package final class Hub {
     /// Gaps that subscribers were told about.
     package private(set) var gapsAnnounced: UInt64 = 0
 
+    /// Whoever answers the requests keeps it up to date.
+    package var backlog = Backlog()
+    /// The publishes of this turn, which no relay has counted yet.
+    private var coming = Backlog.Amount()
+    /// Best-effort publishes whose answers are delayed to slow their clients down, and until when at most.
+    private var paced: [RequestToken] = []
+    private var pacedUntil = Instant.zero
+    private static let pace = Interval.milliseconds(200)
+    private static let unstored = PublishOutcome.appended(Position(epoch: 0, offset: 0))
+
     /// Whoever answers the requests knows `RoomOrder`s and tables.
     package var mayOrder = false
     /// Whoever answers the requests knows `Author`s and `CursorDetails`.
@@ -86,6 +96,11 @@ package final class Hub {
     /// message may only join the list afterwards.
     package func beginTurn() {
         turn += 1
+        coming = Backlog.Amount()
+        if !paced.isEmpty, !isBackedUp || pacedUntil <= now {
+            for token in paced { directives.append(.published(token, .success(Hub.unstored))) }
+            paced.removeAll()
+        }
         if !beginLater.isEmpty {
             let waiting = beginLater
             beginLater.removeAll()
@@ -214,6 +229,9 @@ package final class Hub {
 
     // MARK: Publish
 
+    /// True if clients should wait for the answer to one request before their next one is read.
+    package var isBackedUp: Bool { backlog.isBackedUp(with: coming) }
+
     /// Answered by `.published`. `body` is an encoded `MessageBody`.
     package func publish(
         _ token: RequestToken,
@@ -224,12 +242,7 @@ package final class Hub {
         author: Author = .unknown
     ) {
         let policy = policy(for: room)
-        guard policy.deliveryClass.isLogged else {
-            let partition = settings.map.partition(of: room)
-            ask(.announce(partition, room, body: stamped(body, policy)), partition)
-            directives.append(.published(token, .success(.appended(Position(epoch: 0, offset: 0)))))
-            return
-        }
+        guard policy.deliveryClass.isLogged else { return announce(token, room, stamped(body, policy)) }
         let command = PublishCommand(
             room: room,
             producer: producer,
@@ -238,6 +251,17 @@ package final class Hub {
             author: supported(author)
         )
         send(command.encoded(), to: room, token)
+    }
+
+    /// No owner answers a best-effort message, so the hub does.
+    private func announce(_ token: RequestToken, _ room: RoomName, _ body: ArraySlice<UInt8>) {
+        guard !backlog.isFull else { return directives.append(.published(token, .failure(.busy))) }
+        let partition = settings.map.partition(of: room)
+        ask(.announce(partition, room, body: body), partition)
+        coming.bytes += body.count
+        guard isBackedUp || !paced.isEmpty else { return directives.append(.published(token, .success(Hub.unstored))) }
+        if paced.isEmpty { pacedUntil = now + Hub.pace }
+        paced.append(token)
     }
 
     /// Like `publish`, but answered by `.received` with the number of subscribers that the message was sent to.
@@ -341,6 +365,7 @@ package final class Hub {
     /// Sends a command to the log of the room's partition.
     private func send(_ command: [UInt8], to room: RoomName, _ token: RequestToken, isCounted: Bool = false) {
         let partition = settings.map.partition(of: room)
+        coming = Backlog.Amount(commands: coming.commands + 1, bytes: coming.bytes + command.count)
         let request = RoomRequest.publish(
             hub: settings.shard,
             token,

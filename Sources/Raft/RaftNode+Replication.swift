@@ -178,6 +178,15 @@ extension RaftNode {
         return hasDeferred || role == .follower && log.applying < log.appliableEnd
     }
 
+    /// Sends these followers no entries until the next call, because their links are full. Heartbeats go on.
+    package mutating func throttle(_ followers: [NodeID]) {
+        guard followers != throttled else { return }
+        throttled = followers
+        isReplicationDue = true
+    }
+
+    package var isThrottled: Bool { role == .leader && !throttled.isEmpty }
+
     mutating func sendAll() {
         sendsAll = true
         isReplicationDue = true
@@ -232,7 +241,8 @@ extension RaftNode {
                 }
             }
             let isProbe = progress[position].state == .probe
-            let hasRoom = isProbe || !progress[position].inflights.isFull
+            let hasRoom =
+                (isProbe || !progress[position].inflights.isFull) && !throttled.contains(progress[position].id)
             // A repeated probe contains no entries, because those of the first one may still be on their way.
             let isRepeated = isProbe && progress[position].isAppendForced
             if next <= log.lastIndex, hasRoom, next >= log.memoryFirst, !isRepeated {

@@ -81,6 +81,8 @@ package struct RaftNode: Sendable {
     package var excused: [NodeID] = []
     /// The replica does not campaign by itself yet, because others that may know more are still starting.
     package var holdsBack = false
+    /// Followers that get no entries for now. See `throttle`.
+    var throttled: [NodeID] = []
     /// All members keep their `LeasePromise`s, so that this replica may rely on them when it leads.
     package var takesLeases = false
     package internal(set) var anomalies = RaftAnomalies()

@@ -30,6 +30,20 @@ package enum RoomOrder: Equatable, Sendable {
     /// Whether a command of a relay's stream is an order.
     static func isEncoded(in command: UnsafeRawBufferPointer) -> Bool { command.first ?? 0 >= Tag.schedule.rawValue }
 
+    /// Whether a command of a relay's stream removes something, and stores nothing: an order, or a table's change.
+    package static func onlyRemoves(_ command: ArraySlice<UInt8>) -> Bool {
+        command.withUnsafeBytes { raw in
+            guard isEncoded(in: raw) else {
+                guard let change = try? PublishCommand(decoding: raw, of: command) else { return false }
+                return change.terms != nil && MessageBody.isRemoval(change.body)
+            }
+            switch try? RoomOrder(decoding: raw) {
+            case .cancel, .clear, .clearTable: return true
+            default: return false
+            }
+        }
+    }
+
     package func encoded() -> [UInt8] {
         var writer = ByteWriter()
         func begin(_ tag: Tag) {

@@ -1,0 +1,77 @@
+import Keys
+import PeerProtocol
+import Primitives
+import Raft
+import Rooms
+
+/// How many bytes may wait for a link before each kind of traffic gives way. A link is thus filled, but never
+/// overflows, which would reset it and lose votes and heartbeats with everything else.
+package struct LinkLimits: Sendable {
+    /// Above this, relays keep their commands.
+    package var commands: Int
+    /// Above this, leaders keep their entries. It is higher, because commands wait for entries.
+    package var entries: Int
+    /// Above this, large replies to reads are not sent, and their relays ask again.
+    package var replies: Int
+    /// Above this, messages of rooms are not sent. Relays read those of stored rooms from the log later.
+    package var publications: Int
+    /// Smaller payloads are not counted before they reach the link.
+    package var smallPayload = 1024
+
+    /// - Parameter capacity: the bytes at which the link is reset.
+    package init(capacity: Int) {
+        commands = capacity / 64
+        entries = capacity / 32
+        replies = capacity / 8
+        publications = capacity / 2
+    }
+
+    enum Verdict {
+        case send
+        /// A small message tells the receiver to ask again.
+        case replace(PeerMessage)
+        case drop
+    }
+
+    /// Decides about a message with a payload of `bytes`, in front of which `waiting` bytes are queued.
+    func judge(_ message: PeerMessage, bytes: Int, behind waiting: Int, featureLevel: UInt16) -> Verdict {
+        guard waiting > replies else { return .send }
+        switch message {
+        case .publications(let partition, let room, let epoch, _) where waiting > publications:
+            guard epoch != 0 else { return .drop }
+            // Older relays would not notice the loss before the room's next message.
+            return featureLevel >= 4 ? .replace(.publications(partition, room, epoch: epoch, [])) : .send
+        case .fetched(var reply) where bytes >= smallPayload:
+            (reply.status, reply.publications) = (.busy, [])
+            return .replace(.fetched(reply))
+        case .keyReadReply(var reply) where bytes >= smallPayload && featureLevel >= 4:
+            reply.status = .busy
+            return .replace(.keyReadReply(reply))
+        case .channelReply where bytes >= smallPayload && waiting > publications: return .drop
+        default: return .send
+        }
+    }
+}
+
+extension PeerMessage {
+    /// The bytes of clients' data in the message.
+    var payloadBytes: Int {
+        func size(_ publications: [Publication]) -> Int { publications.reduce(0) { $0 + $1.body.count } }
+        switch self {
+        case .raft(_, let message):
+            guard case .append(let request) = message.body else { return 0 }
+            return request.entries.reduce(0) { $0 + $1.data.count }
+        case .publish(let stream): return stream.commands.reduce(0) { $0 + $1.count }
+        case .announce(_, _, let body), .announceCounted(_, _, _, let body): return body.count
+        case .publications(_, _, _, let publications): return size(publications)
+        case .fetched(let reply): return size(reply.publications)
+        case .channelReply(_, _, .table(let page)): return size(page.publications)
+        case .channelReply(_, _, .scheduled(let page)): return page.messages.reduce(0) { $0 + $1.body.count }
+        case .keyRead(let read): return read.unit.count
+        case .keyReadReply(let reply):
+            guard case .ok(.replied(let bytes)) = reply.status else { return 0 }
+            return bytes.count
+        default: return 0
+        }
+    }
+}

@@ -1,0 +1,67 @@
+/// The publishes and commands that a node has accepted and that their owners have not answered yet, as one shard sees
+/// them. All shards draw on one budget, so it does not matter how many there are, or which of them is busy.
+///
+/// There are two thresholds. Above the first, the node is *backed up*, and reads one request of each connection at a
+/// time. Only if that is not enough does the backlog become *full*, and further requests are refused.
+package struct Backlog {
+    package struct Amount: Equatable, Sendable {
+        package var commands: Int
+        package var bytes: Int
+
+        package init(commands: Int = 0, bytes: Int = 0) {
+            self.commands = commands
+            self.bytes = bytes
+        }
+    }
+
+    /// More than this in flight adds latency and no throughput.
+    private static let useful = Amount(commands: 8192, bytes: 8 << 20)
+    /// Shards exchange their figures once a turn, or after this many bytes.
+    private static let exchangeBytes = 64 << 10
+
+    private let limit: Amount
+    private let highWater: Amount
+    private var shared: (commands: any SharedCount, bytes: any SharedCount)?
+    /// This shard's changes that `shared` does not have yet.
+    private var unshared = Amount()
+    /// The whole node's backlog.
+    package private(set) var total = Amount()
+
+    package init(limit: Amount = Amount(commands: .max, bytes: .max)) {
+        self.limit = limit
+        highWater = Amount(
+            commands: max(1, min(limit.commands / 2, Backlog.useful.commands)),
+            bytes: max(1, min(limit.bytes / 4, Backlog.useful.bytes))
+        )
+    }
+
+    /// Joins the other shards of the node.
+    package mutating func share(commands: any SharedCount, bytes: any SharedCount) { shared = (commands, bytes) }
+
+    package var isFull: Bool { total.commands >= limit.commands || total.bytes >= limit.bytes }
+
+    /// - Parameter coming: what is on its way to a relay, and not counted yet.
+    func isBackedUp(with coming: Amount) -> Bool {
+        total.commands + coming.commands >= highWater.commands || total.bytes + coming.bytes >= highWater.bytes
+    }
+
+    /// One of this shard's queues has changed its size.
+    package mutating func replace(_ old: Amount, with new: Amount) {
+        let (commands, bytes) = (new.commands - old.commands, new.bytes - old.bytes)
+        total = Amount(commands: total.commands + commands, bytes: total.bytes + bytes)
+        unshared = Amount(commands: unshared.commands + commands, bytes: unshared.bytes + bytes)
+        assert(total.commands >= 0 && total.bytes >= 0, "only what was counted is taken off")
+        if unshared.bytes >= Backlog.exchangeBytes { exchange() }
+    }
+
+    /// Tells the other shards of this shard's changes, and learns of theirs.
+    package mutating func exchange() {
+        guard let shared else { return }
+        if unshared != Amount() {
+            shared.commands.add(unshared.commands)
+            shared.bytes.add(unshared.bytes)
+            unshared = Amount()
+        }
+        total = Amount(commands: shared.commands.value, bytes: shared.bytes.value)
+    }
+}
