@@ -11,6 +11,7 @@ struct Append {
     var token: RequestToken
     var room: RoomName
     var key: ArraySlice<UInt8>
+    var user: UserKey
     var body: ArraySlice<UInt8>
     var deadline: Instant
     /// Its idempotency key is new, and until then no other node will append a message with it.
@@ -44,6 +45,7 @@ extension Backplane {
                 token: token,
                 room: room.name,
                 key: decoded.idempotencyKey,
+                user: decoded.author.user,
                 body: decoded.body,
                 deadline: deadline
             )
@@ -205,7 +207,7 @@ extension Backplane {
                 RESPCommand(
                     "SET",
                     RESPArgument(names.message(append.key, in: append.room)),
-                    RESPArgument(StreamPosition.id(position).description),
+                    KeyRecord(StreamPosition.id(position), of: append.user).argument,
                     "XX",
                     "KEEPTTL"
                 )

@@ -22,7 +22,8 @@ extension Backplane {
         room.isChecking = true
         let key = RESPArgument(names.message(append.key, in: room.name))
         let window = RESPArgument(settings.idempotencyWindow.milliseconds)
-        publish(.check(append), RESPCommand("SET", key, "-", "NX", "GET", "PX", window))
+        let reservation = KeyRecord(nil, of: append.user).argument
+        publish(.check(append), RESPCommand("SET", key, reservation, "NX", "GET", "PX", window))
     }
 
     /// Handles the answer about an idempotency key. Null means that the key is new and now reserved. A position means
@@ -35,9 +36,14 @@ extension Backplane {
             room.appends[index].reservedUntil = now + Backplane.reservation
         }
         guard room.isChecking(append) else { return }
+        let record = KeyRecord(value)
         if value == .null {
             room.endCheck()
-        } else if let id = StreamID(value) {
+        } else if record.user != .unknown, record.user != append.user {
+            // The plain name stays the first choice, because earlier versions have stored their keys under it.
+            room.appends[0].key += "~\(append.user.rawValue)".utf8
+            room.endCheck()
+        } else if let id = record.id {
             finish(room.takeChecked(), .success(.duplicate(room.position(at: id))))
         } else if value.isBusy {
             room.endCheck()

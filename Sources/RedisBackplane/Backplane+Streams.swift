@@ -354,8 +354,10 @@ extension Backplane {
         if !fetch.consumer.isEmpty, let cursor {
             reply.cursor = cursor.offset
             reply.isCursorOfFormerEpoch = cursor.isOfFormerEpoch
+            reply.failures = stream.failures(of: fetch.consumer)
         }
         if isWanted, values.count > 3 {
+            reply.lineage = stream.lineage.origins
             reply.publications = (values[3].elements ?? []).compactMap { StreamEntry($0)?.publication }
         }
         outbox.append(.hub(hub, .fetched(token: fetch.token, fetch.room, .success(reply))))
@@ -391,11 +393,16 @@ extension Backplane {
         var commands: [RESPCommand] = []
         for update in cursors.take() {
             let key = RESPArgument(names.stream(of: update.room))
-            let group = RESPArgument(RedisNames.group(update.consumer))
-            let id = RESPArgument(StreamPosition.id(update.position).description)
-            // The first command fails if the group exists already.
-            commands.append(RESPCommand("XGROUP", "CREATE", key, group, id))
-            commands.append(RESPCommand("XGROUP", "SETID", key, group, id))
+            func set(_ group: [UInt8], to id: StreamID) {
+                // The first command fails if the group exists already.
+                for verb: RESPArgument in ["CREATE", "SETID"] {
+                    commands.append(RESPCommand("XGROUP", verb, key, RESPArgument(group), RESPArgument(id.description)))
+                }
+            }
+            set(RedisNames.group(update.consumer), to: StreamPosition.id(update.position))
+            guard update.details.failures != .zero else { continue }
+            let attempts = StreamPosition.id(update.details.failures, in: update.position.epoch)
+            set(RedisNames.attemptsGroup(update.consumer), to: attempts)
         }
         pool(.ignored, commands)
     }

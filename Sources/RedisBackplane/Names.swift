@@ -88,4 +88,7 @@ package struct RedisNames: Sendable {
 
     /// The consumer group of a named consumer.
     package static func group(_ consumer: [UInt8]) -> [UInt8] { Array("consumer:".utf8) + consumer }
+
+    /// The consumer group that stores the failed attempts of a named consumer.
+    static func attemptsGroup(_ consumer: [UInt8]) -> [UInt8] { Array("attempts:".utf8) + consumer }
 }

@@ -13,6 +13,7 @@ package struct StreamCopy: Sendable {
     package let room: RoomName
     private let key: [UInt8]
     private let stream: StreamHead
+    private let featureLevel: UInt16
     package private(set) var epoch: UInt64
     /// The offset of the first message that the cluster lacks.
     private var next: UInt64
@@ -22,7 +23,8 @@ package struct StreamCopy: Sendable {
     package private(set) var hasGaps: Bool
 
     /// - Parameter history: the server's history of writes, or empty if it is unknown.
-    package init(_ room: RoomName, key: [UInt8], _ stream: StreamHead, history: String) {
+    package init(_ room: RoomName, key: [UInt8], _ stream: StreamHead, history: String, featureLevel: UInt16 = 4) {
+        self.featureLevel = featureLevel
         self.room = room
         self.key = key
         self.stream = stream
@@ -46,7 +48,13 @@ package struct StreamCopy: Sendable {
                 isOfFormerEpoch: cursor.isOfFormerEpoch || epoch != stream.head.epoch
             )
         }
-        return RoomPart(room: room, epoch: epoch, first: stream.head.first, cursors: cursors)
+        var part = RoomPart(room: room, epoch: epoch, first: stream.head.first, cursors: cursors)
+        guard featureLevel >= 4 else { return part }
+        part.lineage = stream.lineage.origins
+        if epoch != stream.head.epoch {
+            part.lineage.close(at: Position(epoch: stream.head.epoch, offset: stream.head.next - 1))
+        }
+        return part
     }
 
     /// Takes the room's last position in the cluster. Returns false if `beginning` has to be sent once more, because an

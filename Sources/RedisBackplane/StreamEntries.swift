@@ -60,6 +60,15 @@ package enum StreamPosition {
             ? StreamID(position.epoch, position.offset - 1) : StreamID(position.epoch &- 1, .max)
     }
 
+    /// Failed attempts as the last-delivered id of a group. The second number has the offset, then 20 bits of count.
+    static func id(_ failures: FailedAttempts, in epoch: UInt64) -> StreamID {
+        StreamID(epoch, failures.offset << 20 | UInt64(min(failures.count, 0xf_ffff)))
+    }
+
+    static func failures(_ id: StreamID) -> FailedAttempts {
+        FailedAttempts(Int(id.sequence & 0xf_ffff), at: id.sequence >> 20)
+    }
+
     /// Returns the offset of an id, or nil if the id does not belong to the epoch.
     package static func offset(_ id: StreamID, epoch: UInt64) -> UInt64? {
         if id.milliseconds == epoch { return id.sequence == .max ? nil : id.sequence + 1 }
@@ -76,6 +85,8 @@ package struct StreamHead: Equatable, Sendable {
     /// The last generated id, even if no entry has it any more.
     package let last: StreamID
     private var places: [(consumer: [UInt8], id: StreamID)] = []
+    /// By the name of the group.
+    private var attempts: [[UInt8]: StreamID] = [:]
 
     package static func == (a: StreamHead, b: StreamHead) -> Bool {
         a.head == b.head && a.lineage == b.lineage && a.history == b.history
@@ -102,6 +113,8 @@ package struct StreamHead: Equatable, Sendable {
                 former.append(epoch)
             } else if name.starts(with: StreamPosition.historyGroups.utf8) {
                 history = String(decoding: name.dropFirst(StreamPosition.historyGroups.utf8.count), as: UTF8.self)
+            } else if name.starts(with: RedisNames.attemptsGroup([])) {
+                attempts[Array(name)] = id
             } else if name.starts(with: RedisNames.group([])) {
                 places.append((Array(name.dropFirst(RedisNames.group([]).count)), id))
             }
@@ -128,6 +141,14 @@ package struct StreamHead: Equatable, Sendable {
 
     package func cursor(of consumer: [UInt8]) -> (offset: UInt64, isOfFormerEpoch: Bool)? {
         places.first { $0.consumer == consumer }.map(cursor).map { ($0.offset, $0.isOfFormerEpoch) }
+    }
+
+    /// Attempts at a message that was lost do not count for the one that has its offset now.
+    func failures(of consumer: [UInt8]) -> FailedAttempts {
+        guard let id = attempts[RedisNames.attemptsGroup(consumer)] else { return .zero }
+        let failures = StreamPosition.failures(id)
+        let message = StreamPosition.id(Position(epoch: id.milliseconds, offset: failures.offset))
+        return lineage.place(at: message)?.isCut == false ? failures : .zero
     }
 
     private func cursor(_ row: (consumer: [UInt8], id: StreamID)) -> Cursor {

@@ -42,6 +42,11 @@ package struct StreamLineage: Equatable, Sendable {
         zip(epochs, epochs.dropFirst()).map { HubMessage.FormerEpoch(epoch: $0.number, end: $1.start) }
     }
 
+    /// The same for the ids of messages.
+    var origins: EpochLineage {
+        former.reduce(into: EpochLineage()) { $0.close(at: Position(epoch: $1.epoch, offset: $1.end)) }
+    }
+
     /// Returns the id of the entry with this offset.
     package func id(of offset: UInt64) -> StreamID {
         let epoch = epochs.last { $0.start < offset } ?? epochs[0]

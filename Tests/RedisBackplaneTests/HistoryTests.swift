@@ -138,6 +138,27 @@ import Testing
         #expect(nodes[0].history(from: 7)?.publications.map(\.offset) == [7, 8, 9])
     }
 
+    @Test("messages that survive a failover keep their ids and attempts, and new ones inherit neither")
+    func identity() throws {
+        let (nodes, replica, old) = failover()
+        let node = nodes[0]
+        node.connect(replica)
+        node.publish("other 8")
+        var reply = try #require(node.history(from: 7))
+        reply.lineage.mark(&reply.publications)
+        #expect(reply.publications.map { $0.origin(in: reply.head.epoch) == old } == [true, false])
+        for (offset, count) in [(UInt64(7), 2), (8, 0)] {
+            var update = CursorUpdate(
+                room: node.room,
+                consumer: Array("c".utf8),
+                position: Position(epoch: old, offset: offset - 1)
+            )
+            update.details.failures = FailedAttempts(2, at: offset)
+            node.tell(.acknowledge(PartitionID(0), update, isUrgent: true))
+            #expect(node.history(from: 1, consumer: "c")?.failures.count(at: offset) == count)
+        }
+    }
+
     @Test("a consumer goes on behind what it has acknowledged, and is told when some of that was lost")
     func consumers() {
         let master = ModelRedis("h1")

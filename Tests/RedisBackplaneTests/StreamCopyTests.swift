@@ -39,6 +39,9 @@ import Testing
         #expect(try copy(1, 5).beginning.cursors == [RoomPart.Cursor(consumer: Array("ann".utf8), offset: 3)])
         let failedOver = try copy(1, 5, history: "h2").beginning
         #expect(failedOver.epoch == 51 && failedOver.cursors.map(\.isOfFormerEpoch) == [true])
+        var copied = [Publication(offset: failedOver.first, timestamp: 0, body: [])]
+        failedOver.lineage.mark(&copied)
+        #expect(copied[0].origin(in: 51) == 50, "the messages keep their ids")
         var shorter = try copy(1, 5)
         let goesOn = shorter.goOn(after: Position(epoch: 50, offset: 6))
         #expect(!goesOn && shorter.beginning.epoch == 51)

@@ -32,9 +32,12 @@ extension NodeService {
             )
             settings.nodeSubscriptions = setup.usage.subscriptions
             let gateway = GatewayConfiguration(setup, node: identity, shard: shard.index)
+            let hub = Hub(settings: settings, now: MonotonicClock.now())
+            // Redis mode has no levels, and stores these things in a way that earlier versions tolerate.
+            hub.hasFeatureLevel4 = true
             return RedisShard(
                 shard: shard,
-                hub: Hub(settings: settings, now: MonotonicClock.now()),
+                hub: hub,
                 gateway: gateway,
                 descriptors: DescriptorWatch(limit: setup.descriptorLimit, logger: logger)
             )

@@ -128,6 +128,7 @@ final class RedisRooms {
                 [RESPCommand("XINFO", "GROUPS", RESPArgument($0)), RESPCommand("XINFO", "STREAM", RESPArgument($0))]
             }
         )
+        let featureLevel = await takeover.featureLevel()
         var waiting: [StreamCopy] = []
         var seen: Set<RoomName> = []
         for (row, key) in keys.enumerated() {
@@ -141,7 +142,7 @@ final class RedisRooms {
                 let stream = StreamHead(groups: values[0], stream: values[1]),
                 RoomPart.fits(room: room, head: stream.head)
             else { continue }
-            waiting.append(StreamCopy(room, key: key, stream, history: history))
+            waiting.append(StreamCopy(room, key: key, stream, history: history, featureLevel: featureLevel))
         }
         var copies: [StreamCopy] = []
         while !waiting.isEmpty {
@@ -165,7 +166,7 @@ final class RedisRooms {
         for (row, key) in keys.enumerated() {
             // One that is only reserved belongs to a message that was not acknowledged.
             guard let (room, id) = names.message(ofKey: key), id.count <= 255, let epoch = epochs[room],
-                let place = try RedisRooms.checked(replies[row * 2]).elements?.first.flatMap({ StreamID($0) }),
+                let place = try RedisRooms.checked(replies[row * 2]).elements?.first.flatMap({ KeyRecord($0).id }),
                 let left = try RedisRooms.checked(replies[row * 2 + 1]).number, left > 0, place.sequence < .max
             else { continue }
             let key = RoomPart.Key(key: id, offset: place.sequence + 1, time: began + Timestamp(left))
