@@ -75,7 +75,7 @@ import Testing
         #expect(hub.roomCount == 0 && hub.openSession() != nil)
     }
 
-    @Test("a consumer whose cursor is of a former epoch is told of the gap, and gets everything that exists")
+    @Test("a consumer whose cursor is of a former epoch is told of the gap, and continues at its place")
     func formerEpoch() throws {
         let cluster = try start()
         let node = try #require(cluster.owner(of: "jobs")) % 3 + 1
@@ -93,6 +93,50 @@ import Testing
         MiniClient.deliver(cluster, [reader])
         let answer = try #require(try reader.subscribed["jobs"]?.get())
         #expect(answer.gap?.reason == .epoch && !answer.recovered)
-        #expect(reader.received["jobs"]?.map(\.text) == ["1", "2", "3"])
+        #expect(reader.received["jobs"]?.map(\.text) == ["3"])
+    }
+
+    @Test("a worker that is back before its failure is committed is told of it, and waits behind an exhausted message")
+    func quickReturn() throws {
+        let cluster = try start()
+        cluster.tell([1: 4, 2: 4, 3: 4])
+        cluster.run(milliseconds: 2000)
+        let owner = try #require(cluster.owner(of: "jobs"))
+        let (first, hub) = (consumer("worker", cluster, on: owner), cluster.broker(owner).hub)
+        cluster.run(milliseconds: 200)
+        for text in ["1", "2"] { first.publish("jobs", text) }
+        cluster.run(milliseconds: 200)
+        MiniClient.deliver(cluster, [first])
+        let former = try #require(try first.subscribed["jobs"]?.get())
+        #expect(hub.storeCursor(first.session, former.room, failures: FailedAttempts(3, at: 1)))
+        let second = MiniClient(cluster, on: owner)
+        var options = SubscribeOptions(ackWindow: 10, consumer: Array("worker".utf8))
+        options.maxAttempts = 3
+        second.subscribe("jobs", options)
+        cluster.run(milliseconds: 200)
+        MiniClient.deliver(cluster, [second])
+        #expect(try second.subscribed["jobs"]?.get().failedAttempts == 3)
+        #expect(second.received["jobs", default: []].isEmpty)
+        try hub.acknowledge(second.session, room: RoomName("jobs"), position: Position(epoch: former.epoch, offset: 1))
+        cluster.run(milliseconds: 200)
+        MiniClient.deliver(cluster, [second])
+        #expect(second.received["jobs"]?.map(\.text) == ["2"])
+    }
+
+    @Test("below feature level 4, neither users nor the details of cursors reach the log")
+    func formerLevel() throws {
+        let cluster = try start()
+        let (client, broker, room) = (MiniClient(cluster, on: 1), cluster.broker(1), RoomName("jobs"))
+        var options = SubscribeOptions(ackWindow: 10, consumer: [1])
+        (options.author, options.backlogLimit) = (Author(.backend), 4096)
+        client.subscribe("jobs", options)
+        broker.hub.publish(.nobody, room: room, body: [1], idempotencyKey: [1], author: options.author)
+        var message = ScheduledMessage(id: [1], due: 0, body: [1])
+        message.author = options.author
+        _ = client.order(.schedule(room, message, delay: 0))
+        cluster.run(milliseconds: 1000)
+        let state = try #require(broker.partitionState(broker.partition(of: room)))
+        #expect(state.head(of: room).next == 3 && state.cursor([1], in: room) != nil)
+        #expect(state.format == PartitionState.format(at: 3))
     }
 }

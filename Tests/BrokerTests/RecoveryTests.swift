@@ -342,7 +342,7 @@ import Testing
         else { throw Failure("not subscribed: \(resumed.subscribed), \(worker.subscribed)") }
         #expect(!told.recovered && told.gap?.reason == .epoch && told.epoch != before.epoch)
         #expect(!cursor.recovered && cursor.gap?.reason == .epoch)
-        #expect(worker.received["room"]?.map(\.offset) == [1, 2, 3, 4, 5])
+        #expect(worker.received["room"]?.map(\.offset) == [4, 5])
         // Once it has acknowledged something of the new epoch it is not told again.
         try cluster.broker(1).hub.acknowledge(
             worker.session,

@@ -187,7 +187,7 @@ extension RealProcesses {
                 #expect(try await reader.history("kept:orders").messages.map(\.offset) == Array(1...5))
                 #expect(try await reader.publish("kept:orders", Array("6".utf8)).position?.offset == 6)
                 await reader.close()
-                #expect(try await Self.resume("worker", cluster) == ["epoch", "1"], "it misses nothing that is left")
+                #expect(try await Self.resume("worker", cluster) == ["epoch", "4"], "it continues where it was")
                 #expect(try await Self.resume("stranger", cluster) == ["8"])
 
                 try cluster.start(1, join: 0)
