@@ -97,8 +97,11 @@ package struct StatusReport: Codable, Sendable {
         package var missingCopies: Int?
         /// Copies differ, or nodes run as different clusters. Only an operator can end that. Nil from older programs.
         package var hasConflict: Bool?
+        /// Some partitions refuse writes for lack of disk space. Nil from older programs.
+        package var hasFullDisks: Bool?
 
-        package init(_ problems: [String], missingCopies: Int?, hasConflict: Bool = false) {
+        package init(_ problems: [String], missingCopies: Int?, hasConflict: Bool = false, hasFullDisks: Bool = false) {
+            self.hasFullDisks = hasFullDisks
             self.hasConflict = hasConflict
             healthy = problems.isEmpty
             reason = problems.joined(separator: "; ")

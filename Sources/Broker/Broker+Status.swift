@@ -78,6 +78,8 @@ package struct BrokerStatus: Sendable {
     /// Gaps that subscribers were told about.
     package var gapsAnnounced: UInt64
     package var counters: BrokerCounters
+    /// That of the whole node.
+    package var backlog: Backlog.Amount
     package var disk: DiskCondition
     /// Milliseconds that each member's clock is ahead of the cluster's time, as far as this shard knows.
     package var clockSkews: [(node: NodeID, milliseconds: Int64)]
@@ -155,6 +157,7 @@ extension Broker {
             largestTables: context.replicas.all.reduce(0) { max($0, $1.roomOwner?.withState { $0.tableBytes } ?? 0) },
             gapsAnnounced: hub.gapsAnnounced,
             counters: counters,
+            backlog: hub.backlog.total,
             disk: context.disk,
             clockSkews: clock.skews(of: settings.node),
             logTimeLead: logTimeLead,

@@ -359,12 +359,6 @@ package final class Broker: PeerMessageRouter {
         }
     }
 
-    /// Notes a sign of life that carries no message for this shard, such as a frame for another shard.
-    package func onPeerHeard(_ node: NodeID) {
-        guard let index = peers.firstIndex(where: { $0.id == node }) else { return }
-        peers[index].lastHeard = now
-    }
-
     func isReachable(_ node: NodeID) -> Bool { context.isReachable(node) }
 
     // MARK: Campaigns

@@ -198,6 +198,14 @@ package enum BrokerEvent: Sendable {
     /// This node's clock differs from the cluster's time by this much. Positive if it is ahead.
     case clockWrong(milliseconds: Int64)
     case clockRight
+
+    /// True if each shard notices the same thing, so that the node should report it from one of them only.
+    package var isSeenByAllShards: Bool {
+        switch self {
+        case .peerSuspected, .peerRecovered, .placementApplied, .recovered: true
+        default: false
+        }
+    }
     /// Scheduled messages are due, but the partition has too many rooms to create theirs.
     case scheduleBlocked(PartitionID)
 }

@@ -1,3 +1,4 @@
+import Hubs
 import Primitives
 
 /// Judges whether this node can serve clients as well as the others. Only the node itself counts: what is wrong with a
@@ -14,6 +15,8 @@ package struct Readiness {
         case cutOff(reached: Int, members: Int)
         /// The node has not heard from the control group since it started.
         case unplaced
+        /// The node refuses all publishes, because owners that it hears leave its full backlog unanswered.
+        case stuck
     }
 
     private(set) var verdict = Verdict.unplaced
@@ -33,6 +36,10 @@ package struct Readiness {
         guard reached > members.count / 2 else {
             isInTouchSince = nil
             verdict = .cutOff(reached: reached, members: members.count)
+            return
+        }
+        if context.hub.backlog.isFull, context.relays.all.contains(where: \.isStuck) {
+            verdict = .stuck
             return
         }
         let since = isInTouchSince ?? context.now

@@ -39,6 +39,7 @@ package enum PlainEncoder {
     package static func appendLeft(room: ArraySlice<UInt8>, to out: inout [UInt8]) { simple("left", room, &out) }
 
     package static func appendPing(to out: inout [UInt8]) { open("ping", &out).end(&out) }
+    package static func appendDrain(to out: inout [UInt8]) { open("drain", &out).end(&out) }
     package static func appendPong(to out: inout [UInt8]) { open("pong", &out).end(&out) }
 
     /// `id` is the raw JSON that `PlainMessage.decode` has returned. It must not be empty.

@@ -136,6 +136,11 @@ package enum PushEncoder {
         push(channel, "given_up", 1003, format, &out) { fields, out in fields.number("offset", 1, offset, &out) }
     }
 
+    /// Our extension: the client was refused because too much was in flight, and may publish again.
+    package static func appendDrain(as format: ClientFormat = .json, to out: inout [UInt8]) {
+        push([], "drain", 1004, format, &out) { _, _ in }
+    }
+
     /// Our extension: `count` best-effort publications were not sent to this client, because it reads too slowly or
     /// they had expired.
     package static func appendDropped(

@@ -248,6 +248,9 @@ package final class Mesh: @unchecked Sendable {
         for index in peers.indices { peers[index].link?.send(mark: mark) }
     }
 
+    /// The bytes of live messages that wait for the peer's socket.
+    package func queuedBytes(to node: NodeID) -> Int { peers.first { $0.link?.node == node }?.link?.queuedBytes ?? 0 }
+
     package func isUp(_ node: NodeID) -> Bool { peers.contains { $0.link?.node == node } }
 
     /// One row per peer, in the order in which they were added.

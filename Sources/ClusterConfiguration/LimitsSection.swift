@@ -62,6 +62,8 @@ extension ClusterConfiguration {
         package var historyPage = 300
         /// Maximum number of unacknowledged publishes of all clients of a node.
         package var pendingPublishes = 65_536
+        /// Maximum bytes of them. 0 follows the node's memory.
+        package var pendingBytes = 0
         /// Maximum number of producers that are remembered per room.
         package var producersPerRoom = 1024
         /// How long the message ids of producers are remembered.
@@ -245,6 +247,13 @@ extension ClusterConfiguration.Limits {
             \.pendingPublishes,
             1...10_000_000,
             "Publishes of a whole node that wait for their acknowledgement; beyond it a publish is refused for now."
+        ),
+        .size(
+            "pending_bytes",
+            \.pendingBytes,
+            (1 << 20)...(1 << 36),
+            zero: "a sixteenth of the node's memory, at most 1 GiB",
+            "Bytes of these publishes. Clients are read more slowly long before it is reached."
         ),
         .integer("producers_per_room", \.producersPerRoom, 1...1_000_000, "Idempotent producers remembered per room."),
         .duration(

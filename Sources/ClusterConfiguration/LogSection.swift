@@ -16,6 +16,8 @@ extension ClusterConfiguration {
         package var snapshotEveryEntries = 10_000
         /// Bytes of the newest messages of a partition that are kept in memory.
         package var tailRingBytes = 4 << 20
+        /// Bytes of the logs of all partitions that are kept in memory. 0 follows the node's memory.
+        package var cacheSize = 0
         /// Stored publishes are refused if the volume has fewer free bytes than this.
         package var minFreeDisk = 256 << 20
         /// How often the replicas read and compare their whole logs.
@@ -123,6 +125,13 @@ extension ClusterConfiguration.Log {
             \.tailRingBytes,
             (64 << 10)...(1 << 30),
             "Newest entries of each partition kept in memory for fan-out and resumes; at least max_size."
+        ),
+        .size(
+            "cache_size",
+            \.cacheSize,
+            (8 << 20)...(1 << 40),
+            zero: "a quarter of the node's memory",
+            "Most that a node keeps in memory of the logs of all partitions; it lowers tail_ring_bytes if necessary."
         ),
         .size(
             "min_free_disk",

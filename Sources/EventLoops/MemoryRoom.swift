@@ -42,6 +42,15 @@ package struct MemoryRoom: Equatable, Sendable {
         return MemoryRoom(free: free, resident: (status["VmRSS"] ?? 0) << 10)
     }
 
+    /// All the memory that the process may have, whatever is in use at the moment.
+    package static func total(root: String = "", addressSpace: UInt64? = limit()) -> UInt64 {
+        let machine = (fields(of: root + "/proc/meminfo")["MemTotal"] ?? .max >> 10) << 10
+        let groups = SystemFiles.controlGroups(root: root).flatMap {
+            ["\(root)/sys/fs/cgroup\($0)/memory.max", "\(root)/sys/fs/cgroup/memory\($0)/memory.limit_in_bytes"]
+        }
+        return groups.compactMap(number).reduce(min(machine, addressSpace ?? .max), min)
+    }
+
     package static func limit() -> UInt64? {
         let limit = vencejo_address_limit()
         return limit == 0 ? nil : limit

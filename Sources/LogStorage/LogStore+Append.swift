@@ -20,7 +20,7 @@ extension LogStore {
     @_specialize(where D == PosixDisk)
     package func hasRoom(bytes: Int, items: Int) -> Bool {
         let bound = RecordHeader.size * 2 + bytes + items * 80
-        return writer.file != nil && !writer.isCutOff && writer.plainBytes < writer.capacity * settings.walPlainFactor
+        return writer.file != nil && !writer.isCutOff && writer.plainBytes < plainCapacity
             && writer.offset + bound <= writer.capacity
     }
 
@@ -64,7 +64,7 @@ extension LogStore {
             try locked { (state) throws(StorageError) in try state.checkUsable() }
             // Uses the uncompressed size, so that it does not depend on the compression whether a record fits.
             let bound = RecordHeader.size * 2 + writer.encoder.bodyLength + writer.encoder.groupCount * 4
-            let isFull = writer.plainBytes >= writer.capacity * settings.walPlainFactor
+            let isFull = writer.plainBytes >= plainCapacity
             if writer.file == nil || writer.isCutOff || isFull || writer.offset + bound > writer.capacity {
                 try rotate(reserving: bound)
             }
@@ -263,8 +263,10 @@ extension LogStore {
     package var isNearlyFull: Bool {
         writer.file != nil && !writer.isCutOff
             && (writer.offset > writer.capacity / 8 * 7
-                || writer.plainBytes > writer.capacity / 8 * 7 * settings.walPlainFactor)
+                || writer.plainBytes > plainCapacity / 8 * 7)
     }
+
+    private var plainCapacity: Int { min(writer.capacity * settings.walPlainFactor, settings.walPlainBytes) }
 
     /// Seals the active write-ahead file before it is full, and begins the next one.
     package func beginFile() throws(StorageError) {

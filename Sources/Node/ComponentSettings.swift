@@ -19,6 +19,10 @@ extension LogSettings {
         walFileSize = configuration.log.walFileSize
         mergeLimit = configuration.log.segmentSize
         commitDelay = configuration.log.commitDelay
+        let memory = MemoryBudget(configuration)
+        walPlainBytes = memory.walFileBytes
+        sealedFileLimit = memory.sealedFiles
+        restoreBudget = min(restoreBudget, memory.walFileBytes)
     }
 }
 
@@ -101,13 +105,14 @@ extension BrokerSettings {
         )
         isJoining = cluster.isJoining
         let raft = configuration.raft
+        let memory = MemoryBudget(configuration)
         func ticks(_ interval: Interval) -> Int { max(1, Int(interval.nanoseconds / raft.tick.nanoseconds)) }
         var data = RaftSettings()
         data.electionTicks = ticks(raft.election)
         data.heartbeatTicks = ticks(raft.heartbeat)
         data.maxEntriesBytesPerMessage = raft.maxMessageBytes
         data.maxInflightMessages = raft.maxInflightMessages
-        data.maxInflightBytes = raft.maxInflightBytes
+        data.maxInflightBytes = memory.inflightBytes
         data.maxUncommittedBytes = raft.maxUncommittedBytes
         dataRaft = data
         data.electionTicks = ticks(raft.controlElection)
@@ -119,7 +124,9 @@ extension BrokerSettings {
         rankDelay = configuration.liveness.rankDelay
         // Redis clients have sessions too.
         hub.maxSessions += configuration.resp.maxClients
-        pendingPublishes = max(1, configuration.limits.pendingPublishes / shards)
+        pendingPublishes = configuration.limits.pendingPublishes
+        pendingBytes = memory.pendingBytes
+        link = LinkLimits(capacity: configuration.mesh.queue)
         replaceAfter = configuration.cluster.replaceAfter
         loadRule.hotShare = configuration.cluster.hotShare
         loadRule.hotRate = Double(configuration.cluster.hotRate)
@@ -135,7 +142,7 @@ extension BrokerSettings {
         meetingTime = .seconds(2)
         formationPatience = agreesOnTime ? .seconds(1) : .zero
         snapshotEntries = UInt64(configuration.log.snapshotEveryEntries)
-        tailBytesPerPartition = configuration.log.tailRingBytes
+        tailBytesPerPartition = memory.tailBytes
         keyPartitions = configuration.keys.partitions
         waiterLease = configuration.keys.waiterLease
         lifecycleRoom = configuration.lifecycleRoom

@@ -56,8 +56,6 @@ final class MeshRouter: Sendable {
             runtimes[Int(partition.rawValue) % runtimes.count].deliver(.peer(node, message))
         } else if message.isForAllShards {
             for runtime in runtimes { runtime.deliver(.peer(node, message)) }
-        } else if case .keepalive = message {
-            for runtime in runtimes { runtime.deliver(.heard(node)) }
         } else {
             runtimes[0].deliver(.peer(node, message))
         }

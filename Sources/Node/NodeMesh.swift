@@ -12,6 +12,7 @@ import Primitives
 struct NodeMesh: Sendable {
     /// Confined to shard 0's loop.
     let links: Mesh
+    let gauges = LinkGauges()
     private let lobby: Lobby
     private let loop: any EventLoop
     private let inboxes: ShardInboxes
@@ -198,11 +199,14 @@ struct NodeMesh: Sendable {
     /// Sends the messages of a shard's broker. Called on that shard's loop.
     func send(_ messages: [Envelope], from shard: Int) {
         if shard == 0 {
-            for item in messages { links.send(to: item.to, item.message) }
+            gauges.send(messages, over: links)
         } else {
-            inboxes.post(.call { [links] _ in for item in messages { links.send(to: item.to, item.message) } }, to: 0)
+            inboxes.post(.call { [links, gauges] _ in gauges.send(messages, over: links) }, to: 0)
         }
     }
+
+    /// Tells all shards how full the links are. Called on shard 0's loop.
+    func measureLinks() { gauges.measure(links) }
 
     /// Sends what `send` has queued, before the turn ends. Only the first shard has the sockets to do so.
     func flush(from shard: Int) { if shard == 0 { links.flush() } }

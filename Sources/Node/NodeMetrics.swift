@@ -4,6 +4,7 @@ import Broker
 import ClusterConfiguration
 import EventLoops
 import Gateway
+import Hubs
 import Keys
 import LogStorage
 import PeerProtocol
@@ -29,7 +30,10 @@ package enum NodeMetrics {
             ),
             ("Clients", gateway.map(\.description) + roles.map(\.description) + rooms.map(\.description)),
             ("Quotas", QuotaReport.metrics.map(\.description)),
-            ("Rooms and partitions", partitions.map(\.description) + differences.map(\.description)),
+            (
+                "Rooms and partitions",
+                fanOut.map(\.description) + partitions.map(\.description) + differences.map(\.description)
+            ),
             ("The log", log.map(\.description)),
             ("Keys", keys.map(\.description)),
             ("Redis clients", redisClients.map(\.description)),
@@ -62,6 +66,10 @@ package enum NodeMetrics {
                 ]
             },
         ]
+    }
+
+    static var fanOut: [Metric<UInt64>] {
+        [Metric("broadcasts_total", .counter, "Room messages fanned out to this node's sessions.") { Double($0) }]
     }
 
     static var certificates: [Metric<ClientCertificates?>] {
@@ -164,7 +172,6 @@ package enum NodeMetrics {
             .counter("clients_cut_total", "Clients cut off at the end of a drain's budget.", sum: \.cut),
             .counter("messages_sent_total", "Messages queued to client connections.", sum: \.messagesSent),
             .counter("messages_received_total", "Messages received from clients.", sum: \.messagesReceived),
-            .counter("broadcasts_total", "Room messages fanned out to this node's sessions.", sum: \.broadcasts),
             Metric("heartbeat_last_timestamp", .gauge, "When a client last answered a ping, in seconds since 1970.") {
                 Double(($0.map(\.lastPong).max() ?? 0) / 1000)
             },
@@ -241,6 +248,14 @@ package enum NodeMetrics {
                 sum: \.counters.publishesAccepted
             ),
             .counter("publishes_refused_total", "Guaranteed publishes refused here.", sum: \.counters.publishesRefused),
+            Metric("pending_bytes", .gauge, "Publishes and commands of this node's clients that wait for an owner.") {
+                Double($0.first?.backlog.bytes ?? 0)
+            },
+            .counter(
+                "mesh_messages_shed_total",
+                "Messages and replies for other nodes that a full link had no room for.",
+                sum: \.counters.messagesShed
+            ),
             .counter("publishes_duplicate_total", "Publishes recognized as repeated.", sum: \.counters.duplicates),
             .counter(
                 "publishes_best_effort_total",

@@ -98,6 +98,9 @@ package struct NodeReport: NodeReporting {
         var replaying = 0
         for case .replaying(let partitions) in verdicts { replaying += partitions }
         if replaying > 0 { return .unhealthy("the node is starting: it replays the logs of \(replaying) partitions") }
+        if verdicts.contains(.stuck) {
+            return .unhealthy("the node refuses publishes: its backlog is full, and other nodes do not answer it")
+        }
         guard verdicts.contains(.starting) else { return .healthy }
         return .unhealthy("the node is starting: \(ownerless(shards) ?? "some partitions had no owner in reach")")
     }
@@ -126,7 +129,8 @@ package struct NodeReport: NodeReporting {
         return StatusReport.Health(
             problems,
             missingCopies: missing,
-            hasConflict: strangers != nil || !differing.isEmpty
+            hasConflict: strangers != nil || !differing.isEmpty,
+            hasFullDisks: full > 0
         )
     }
 
@@ -254,6 +258,7 @@ package struct NodeReport: NodeReporting {
         var text = PrometheusText()
         text.write(NodeMetrics.node, of: node.configuration, node: node.name)
         text.write(NodeMetrics.gateway, of: reports.map(\.gateway), node: node.name)
+        text.write(NodeMetrics.fanOut, of: reports.sum(\.broker.counters.broadcasts), node: node.name)
         text.write(NodeMetrics.partitions, of: brokers, node: node.name)
         let differences = brokers.flatMap(\.differences).map { (node.members.name(of: $0.node), $0.group, $0.count) }
         text.write(NodeMetrics.differences, of: differences, node: node.name)

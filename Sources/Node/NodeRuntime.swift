@@ -19,6 +19,8 @@ struct NodeRuntime: Sendable {
     let journal: BrokerJournal
     let disk: DiskWatch
     let memory: MemoryWatch
+    /// See `Backlog`.
+    let backlog = (commands: AtomicCount(), bytes: AtomicCount())
     let shim: Shim
 
     init(

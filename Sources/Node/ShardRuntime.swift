@@ -26,7 +26,6 @@ final class ShardRuntime: @unchecked Sendable {
         case peerUp(NodeID)
         case peerDown(NodeID)
         case peer(NodeID, PeerMessage)
-        case heard(NodeID)
         case shard(ShardMessage)
         case appended(ticket: UInt64, StorageError?)
         case entriesRead(token: UInt64, [Entry]?)
@@ -99,6 +98,7 @@ final class ShardRuntime: @unchecked Sendable {
     /// Called once.
     func start() {
         broker.directLog = self
+        broker.hub.backlog.share(commands: node.backlog.commands, bytes: node.backlog.bytes)
         broker.hub.follow(node.takeover.firstRoute)
         gateway.start()
         resp.start()
@@ -114,6 +114,7 @@ final class ShardRuntime: @unchecked Sendable {
             broker.tick()
             if shard.index == 0, let lead = broker.timeLead { WallClock.follow(lead: lead) }
             if shard.index == 0 {
+                node.mesh?.measureLinks()
                 node.records.tick(now, self)
                 node.takeover.tick(now, self)
                 node.storage.heldLog.tick(now, node.disk)
@@ -156,14 +157,15 @@ final class ShardRuntime: @unchecked Sendable {
 
     private func receive(_ message: Message) {
         switch message {
-        case .peerUp(let peer): broker.onPeerUp(peer)
+        case .peerUp(let peer): broker.onPeerUp(peer, waiting: node.mesh?.gauges.count(for: peer))
         case .peerDown(let peer): broker.onPeerDown(peer)
         case .peer(let peer, let message):
             // Clocks are compared by the time of arrival, and a busy loop has last read its own long ago.
             if case .pulse = message { broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine()) }
             broker.onPeerMessage(from: peer, message)
-        case .heard(let peer): broker.onPeerHeard(peer)
-        case .shard(let message): broker.onShardMessage(message)
+        case .shard(let message):
+            countInTransit(message, -1)
+            broker.onShardMessage(message)
         case .appended(let ticket, let error): appended(ticket, error)
         case .entriesRead(let token, let entries): broker.onEntriesRead(token: token, entries)
         case .snapshotSaved(let group, let index, let bytes):
@@ -190,6 +192,7 @@ final class ShardRuntime: @unchecked Sendable {
     /// requests.
     private func step() {
         broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine())
+        if shard.index == 0, node.mesh?.gauges.isBusy == true { node.mesh?.measureLinks() }
         broker.resumeApplying()
         var rounds = 0
         var box = Outbox()
@@ -207,14 +210,17 @@ final class ShardRuntime: @unchecked Sendable {
                 }
             }
             for request in box.storage { store(request) }
-            for (index, message) in box.shards { node.inboxes.post(.shard(message), to: index) }
+            for (index, message) in box.shards {
+                countInTransit(message, 1)
+                node.inboxes.post(.shard(message), to: index)
+            }
             if !box.edge.isEmpty {
                 gateway.handle(box.edge)
                 resp.handle(box.edge)
                 forwarders?.handle(box.edge)
                 operatorRequests.handle(box.edge, broker.hub)
             }
-            for event in box.events { node.journal.note(event) }
+            for event in box.events where shard.index == 0 || !event.isSeenByAllShards { node.journal.note(event) }
             for decision in box.decisions { node.carryOut(decision, controlVersion: broker.control.version) }
             for (token, reply) in box.controlReplies { control.answered(token, reply) }
             box.removeAll()
@@ -224,6 +230,12 @@ final class ShardRuntime: @unchecked Sendable {
         if let work = broker.hub.takeDetourWork() { node.takeover.carry(work) }
         // There may be more work. It waits for the next turn, so that sockets are read in between.
         if rounds == 16 || broker.hasPostponed { shard.setNeeds(.step) }
+    }
+
+    /// A best-effort message has its answer already, so only the backlog keeps its client from filling a busy shard's
+    /// inbox.
+    private func countInTransit(_ message: ShardMessage, _ sign: Int) {
+        if case .request(.announce(_, _, let body)) = message { node.backlog.bytes.add(sign * body.count) }
     }
 
     /// Asks the control group's leader, on whichever node it is.

@@ -101,7 +101,7 @@ extension PeerMessage {
     /// Whether every shard of the receiver needs the message, because it is about the whole node.
     package var isForAllShards: Bool {
         switch self {
-        case .owners, .copies, .standing, .pulse: true
+        case .owners, .copies, .keepalive, .standing, .pulse: true
         default: false
         }
     }

@@ -282,6 +282,7 @@ extension Backplane {
         room.next = last.offset + 1
         room.seen = max(room.seen, last.offset)
         counters.read += UInt64(publications.count)
+        counters.broadcasts += UInt64(publications.count)
         for hub in room.hubs {
             outbox.append(.hub(hub, .publications(room.name, epoch: room.epoch, publications)))
         }

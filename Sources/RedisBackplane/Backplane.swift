@@ -373,6 +373,7 @@ package final class Backplane {
     private func deliver(_ room: RoomName, _ body: ArraySlice<UInt8>, isLocal: Bool) {
         if isLocal { counters.localBroadcasts += 1 }
         guard let hubs = interest[room] else { return }
+        counters.broadcasts += 1
         let publication = Publication(offset: 0, timestamp: wall, body: body)
         for hub in hubs { outbox.append(.hub(hub, .publications(room.compacted(), epoch: 0, [publication]))) }
     }

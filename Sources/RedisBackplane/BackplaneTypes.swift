@@ -100,6 +100,8 @@ package enum BackplaneEvent: Equatable, Sendable {
 package struct BackplaneCounters: Equatable, Sendable {
     package var published: UInt64 = 0
     package var received: UInt64 = 0
+    /// Messages that were passed to hubs, however many of these wanted them.
+    package var broadcasts: UInt64 = 0
     package var appended: UInt64 = 0
     package var read: UInt64 = 0
     package var localBroadcasts: UInt64 = 0

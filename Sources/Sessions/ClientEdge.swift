@@ -86,6 +86,7 @@ package final class ClientEdge {
     var reports = RoomReports()
 
     private var resumable: [ClientSession] = []
+    private var drainNotices = DrainNotices()
     private var closing: [(session: ClientSession, disconnect: Disconnect)] = []
     private lazy var chance = Xoshiro256(seed: loop.randomNumber())
     private var lastRequest: UInt32 = 0
@@ -192,6 +193,7 @@ package final class ClientEdge {
         metrics.activeSessions -= 1
         sessions[Int(session.id.slot)] = nil
         delivery.close(session.id.slot)
+        drainNotices.forget(session.id)
         broker.closeSession(session.id)
         calledBroker()
     }
@@ -292,6 +294,9 @@ package final class ClientEdge {
         }
         due.removeFirst(checked)
         resumeWaiting()
+        if !drainNotices.isEmpty, !broker.isBackedUp {
+            for session in drainNotices.takeNext().compactMap(session) { session.send(session.appendDrain) }
+        }
         if !presencePushes.isEmpty { catchUpOnPresence() }
         if rosterMaps.count > 0 { tickRosterMaps() }
         if !leaving.isEmpty { letGo() }
@@ -382,6 +387,7 @@ package final class ClientEdge {
             }
         case .published(let token, let result):
             if let session = session(token.session) {
+                if case .failure(.busy) = result { drainNotices.noteRefusal(of: session.id) }
                 session.published(token.command, result)
                 session.answered()
             } else {
@@ -459,7 +465,6 @@ package final class ClientEdge {
     private func broadcast(_ room: HubRoomID, _ publication: Publication) {
         let record = record(of: room)
         let subscribers = broker.liveSubscribers(of: room)
-        metrics.broadcasts += 1
         if publication.isStale(at: wall) {
             metrics.drop(record.deliveryClass, .stale, UInt64(subscribers.count))
             return

@@ -132,6 +132,7 @@ class ClientSession {
     func lost(_ membership: Membership) {}
     func appendGap(_ gap: Gap, _ room: RoomRecord, to out: inout [UInt8]) {}
     func appendDropped(_ count: UInt64, room: ArraySlice<UInt8>, to out: inout [UInt8]) {}
+    func appendDrain(to out: inout [UInt8]) { PushEncoder.appendDrain(as: format, to: &out) }
     /// A complete frame that the client has to answer.
     var pingFrame: [UInt8] { [] }
     /// The reason for closing sessions when the node stops or is drained. Its code makes clients reconnect, to another
@@ -197,9 +198,11 @@ class ClientSession {
     /// The client has answered a ping.
     final func noteAlive() { (pongDeadline, edge.metrics.lastPong) = (.distantFuture, edge.wall) }
 
-    /// Requests beyond `max_queue` stay unread.
+    /// Requests beyond `max_queue` stay unread, and all but the first while the node is backed up.
     private final var isBlocked: Bool { !mayRequest || hasPausedInput }
-    final var mayRequest: Bool { outstanding < edge.configuration.maxQueue }
+    final var mayRequest: Bool {
+        outstanding == 0 || outstanding < edge.configuration.maxQueue && !edge.broker.isBackedUp
+    }
 
     final var mustPauseReading: Bool { isBlocked || isLeaving }
     /// Reading is paused because too many of the client's requests are unanswered.

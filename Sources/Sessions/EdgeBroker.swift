@@ -12,6 +12,9 @@ package protocol EdgeBroker: AnyObject {
     /// Runs a job at once, or in a later turn if the shard's budget is used up.
     func perform(_ share: WorkBudget.Share, _ job: @escaping WorkBudget.Job)
 
+    /// True if clients should wait for the answer to one request before their next one is read.
+    var isBackedUp: Bool { get }
+
     /// Answered by `.published`. `body` is an encoded `MessageBody`.
     func publish(
         _ token: RequestToken,

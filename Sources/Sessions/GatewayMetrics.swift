@@ -32,7 +32,6 @@ package struct GatewayMetrics: Sendable {
     package var cut: UInt64 = 0
     package var messagesSent: UInt64 = 0
     package var messagesReceived: UInt64 = 0
-    package var broadcasts: UInt64 = 0
     /// When a client last answered a ping.
     package var lastPong: Timestamp = 0
     /// Messages that consumers have acknowledged.

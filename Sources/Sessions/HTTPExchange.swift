@@ -326,7 +326,8 @@ final class HTTPExchange {
         edge.metrics.refusedByStatus[status.rawValue, default: 0] += 1
         var body: [UInt8] = []
         ServerAPI.appendError(error, to: &body)
-        respond(responseForm.hasErrorsInBody ? .ok : status, body: body)
+        let headers = status == .tooManyRequests ? [(name: "Retry-After", value: "1")] : []
+        respond(responseForm.hasErrorsInBody ? .ok : status, headers: headers, body: body)
     }
 
     // MARK: Responses

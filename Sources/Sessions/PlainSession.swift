@@ -215,6 +215,8 @@ final class PlainSession: ClientSession {
         PlainNotice.appendGap(from: gap.from, to: gap.to, room: room.name, to: &out)
     }
 
+    override func appendDrain(to out: inout [UInt8]) { PlainEncoder.appendDrain(to: &out) }
+
     override func appendDropped(_ count: UInt64, room: ArraySlice<UInt8>, to out: inout [UInt8]) {
         PlainNotice.appendDropped(count: count, room: room, to: &out)
     }

@@ -31,11 +31,15 @@ struct ServerCalls {
         let identity: Identity
         /// The request of the first step. The others have the following numbers.
         let first: RequestToken
-        /// How many steps begin together, for those that have not begun.
+        /// How many steps may be under way together, for those that have not begun.
         var groups: ArraySlice<Int>
         /// Of the steps that have begun. Nil until the broker has answered.
         var outcomes: [Outcome?] = []
         var unanswered = 0
+        /// The payloads of the unanswered steps.
+        var unansweredBytes = 0
+        /// The number of steps up to the end of the current group.
+        var groupEnd = 0
 
         init(_ call: ServerCall, by identity: Identity, _ first: RequestToken) {
             self.call = call
@@ -75,18 +79,27 @@ struct ServerCalls {
         guard row < run.outcomes.count, case .none = run.outcomes[row] else { return nil }
         run.outcomes[row] = outcome(of: run.steps[row], answer)
         run.unanswered -= 1
+        run.unansweredBytes -= run.steps[row].payloadBytes
         return advance(run)
     }
 
     private mutating func advance(_ run: Run) -> Outcome? {
-        while run.unanswered == 0, let count = run.groups.popFirst() {
-            for row in run.outcomes.count..<(run.outcomes.count + count) {
-                let token = RequestToken(session: run.first.session, command: run.first.command + UInt64(row))
-                name(&run.steps[row])
-                let failure = ask(run.steps[row], by: run.identity, token)
-                run.outcomes.append(failure.map { .failure($0) })
-                if failure == nil { run.unanswered += 1 }
+        // Each room of a broadcast gets a copy of the payload, so a small request can make a hundred megabytes.
+        let window = edge.broker.isBackedUp ? 16 << 10 : 1 << 20
+        while run.unansweredBytes < window {
+            let row = run.outcomes.count
+            if row == run.groupEnd {
+                guard run.unanswered == 0, let count = run.groups.popFirst() else { break }
+                run.groupEnd += count
+                continue
             }
+            let token = RequestToken(session: run.first.session, command: run.first.command + UInt64(row))
+            name(&run.steps[row])
+            let failure = ask(run.steps[row], by: run.identity, token)
+            run.outcomes.append(failure.map { .failure($0) })
+            guard failure == nil else { continue }
+            run.unanswered += 1
+            run.unansweredBytes += run.steps[row].payloadBytes
         }
         guard run.unanswered == 0 else {
             edge.calledBroker()
@@ -338,6 +351,14 @@ struct ServerCalls {
             }
         }
         return reasons.isEmpty ? nil : PublishRequest.refusal(of: reasons)
+    }
+}
+
+extension ServerCall {
+    /// What a step takes of memory until it is answered, roughly.
+    fileprivate var payloadBytes: Int {
+        guard case .publish(let request) = self else { return 512 }
+        return 512 + request.data.count + request.tags.count
     }
 }
 

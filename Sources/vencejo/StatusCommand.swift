@@ -11,7 +11,7 @@ struct StatusCommand: AsyncParsableCommand {
         discussion: """
             Works on every machine where one node answers: it asks the others. Exit code 0 when all members of the \
             cluster answer and every partition has all of its copies, and equal ones, so that a node may be stopped \
-            or replaced; 1 otherwise.
+            or replaced; 1 otherwise, and also while full disks refuse writes.
             """
     )
 
@@ -34,7 +34,8 @@ struct StatusCommand: AsyncParsableCommand {
         } else {
             printReport(configuration, answers)
         }
-        guard ClusterSurvey.isWhole(answers) else { throw ExitCode.failure }
+        guard ClusterSurvey.isWhole(answers), !answers.contains(where: { $0.report?.health?.hasFullDisks == true })
+        else { throw ExitCode.failure }
     }
 
     private func printReport(_ configuration: ClusterConfiguration, _ answers: [ClusterSurvey.Answer]) {

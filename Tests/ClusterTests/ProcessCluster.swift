@@ -44,8 +44,8 @@ final class ProcessCluster: Sendable {
         var redisArguments: [String] = []
         var partitions = 8
         var secret = "a-secret-of-the-tests-only"
-        /// TOML after `[cluster]`'s own keys, e.g. `threads = 2`.
-        var clusterKeys = "threads = 1"
+        /// TOML after `[cluster]`'s own keys. Nodes have several shards, as on real servers.
+        var clusterKeys = "threads = " + (ProcessInfo.processInfo.environment["VENCEJO_TEST_SHARDS"] ?? "3")
         /// TOML of further sections.
         var sections = ""
         /// Where each node keeps its data; nil = in the test's directory.
@@ -374,12 +374,22 @@ final class ProcessCluster: Sendable {
         return try await VencejoClient.connect(order.map { nodes[$0].url }, settings: settings)
     }
 
+    /// The sum of a metric over its labels. Nil if the node does not have it.
+    func metric(_ name: String, of index: Int) async throws -> Double? {
+        let values = try await admin(index).get("/metrics").text.split(separator: "\n")
+            .filter { $0.hasPrefix("vencejo_\(name){") }.compactMap {
+                $0.split(separator: " ").last.flatMap(Double.init)
+            }
+        return values.isEmpty ? nil : values.reduce(0, +)
+    }
+
     /// One request to the node's gateway.
     func post(
         _ index: Int,
         _ path: String,
         _ body: String,
-        headers: [(name: String, value: String)] = []
+        headers: [(name: String, value: String)] = [],
+        within seconds: Int = 20
     ) async throws -> HTTPExchange.Response {
         try await HTTPExchange.send(
             "POST",
@@ -388,7 +398,7 @@ final class ProcessCluster: Sendable {
             path: path,
             headers: [("Content-Type", "application/json")] + headers,
             body: Array(body.utf8),
-            timeout: .seconds(20)
+            timeout: .seconds(.init(seconds))
         )
     }
 }

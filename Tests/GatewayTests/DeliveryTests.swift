@@ -74,7 +74,6 @@ struct DeliveryTests {
         #expect(await node.eventually { _, edge in edge.metrics.messagesSent - before.messagesSent == 400 })
         let after = await node.metrics
         #expect(after.flushes - before.flushes == 40)
-        #expect(after.broadcasts - before.broadcasts == 10)
         for client in clients {
             for n in 0..<10 { #expect(client.text()?.contains("\"data\":\(n),") == true) }
         }
@@ -444,7 +443,7 @@ struct DeliveryTests {
         // The answers come: everything that was sent is handled, in order.
         await node.onLoop { broker, _ in
             broker.isSilent = false
-            for token in broker.silenced { broker.directives.append(.published(token, .failure(.busy))) }
+            for token in broker.silenced { broker.directives.append(.published(token, .failure(.noQuorum))) }
             broker.silenced = []
         }
         let pending = rest
@@ -468,6 +467,26 @@ struct DeliveryTests {
         for id in 2...60 {
             #expect(client.text()?.hasPrefix("{\"id\":\(id),\"publish\":{\"offset\":\(id - 1)") == true)
         }
+        await node.stop()
+    }
+
+    @Test("a node that is backed up reads one request at a time, and tells refused clients when to resume")
+    func backedUp() async throws {
+        let node = try await TestNode.start { _ in }
+        let client = try RawClient(port: node.port)
+        _ = client.connect()
+        await node.onLoop { broker, _ in (broker.isSilent, broker.isBackedUp) = (true, true) }
+        client.say((2...3).map { #"{"id":\#($0),"publish":{"channel":"a","data":1}}"# }.joined(separator: "\n"))
+        for _ in 0..<1000 where await node.metrics.readPauses == 0 { try await Task.sleep(for: .milliseconds(10)) }
+        try #require(await node.onLoop { broker, _ in broker.silenced.count } == 1)
+        await node.onLoop { broker, _ in
+            broker.isSilent = false
+            broker.directives.append(.published(broker.silenced[0], .failure(.busy)))
+        }
+        #expect(client.text()?.contains(#""code":111"#) == true)
+        #expect(client.text()?.hasPrefix(#"{"id":3,"publish""#) == true)
+        await node.onLoop { broker, _ in broker.isBackedUp = false }
+        #expect(client.text() == #"{"push":{"drain":{}}}"#)
         await node.stop()
     }
 

@@ -20,6 +20,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     }
 
     var rooms: [Room] = []
+    var isBackedUp = false
     var generations: [UInt32] = []
     var isOpen: [Bool] = []
     var directives: [EdgeDirective] = []

@@ -56,22 +56,9 @@ extension Simulation {
         trace.note(5, now.nanoseconds, UInt64(CRC32C.checksum(first.bytes)) << 16 | UInt64(from << 8 | node.index))
         trace.line(now) { "\(node.id) <- \(from + 1) \(Simulation.summary(message))" }
         let id = nodes[from].id
-        let shard = message.partition.map { Int($0.rawValue) % node.brokers.count }
-        for (index, broker) in node.brokers.enumerated() {
-            if let shard {
-                if index == shard { broker.onPeerMessage(from: id, message) } else { broker.onPeerHeard(id) }
-            } else if isForControl(message) {
-                if index == 0 { broker.onPeerMessage(from: id, message) } else { broker.onPeerHeard(id) }
-            } else {
-                broker.onPeerMessage(from: id, message)
-            }
-        }
-    }
-
-    private func isForControl(_ message: PeerMessage) -> Bool {
-        switch message {
-        case .owners, .keepalive, .standing, .pulse, .loads: false
-        default: true
+        let shard = message.partition.map { Int($0.rawValue) % node.brokers.count } ?? 0
+        for broker in message.isForAllShards ? node.brokers : [node.brokers[shard]] {
+            broker.onPeerMessage(from: id, message)
         }
     }
 

@@ -63,12 +63,14 @@ extension Simulation {
             if replica.snapshot != nil { sometimes.note(.restartedFromSnapshot) }
             restored.append((group, replica))
         }
-        node.sessions = Array(repeating: [], count: swarm.shards)
+        let shards = swarm.shards[(node.index + Int(node.life)) % swarm.shards.count]
+        node.sessions = Array(repeating: [], count: shards)
         chooseFile(of: node)
-        for shard in 0..<swarm.shards {
+        for shard in 0..<shards {
             var settings = swarm.broker
             settings.node = node.id
             settings.hub.shard = shard
+            settings.hub.map = PartitionMap(partitions: swarm.partitions, shards: shards)
             if options.hasTables { TableCheck.configure(&settings) }
             settings.seed = SplitMix64.mix(seed &+ UInt64(node.index) << 40 &+ UInt64(node.life) << 8 &+ UInt64(shard))
             if node.isSpare {
@@ -102,6 +104,8 @@ extension Simulation {
                 return fail("node \(node.id) cannot begin from its log: \(error)")
             }
         }
+        let backlog = (commands: SimulatedCount(), bytes: SimulatedCount())
+        for broker in node.brokers { broker.hub.backlog.share(commands: backlog.commands, bytes: backlog.bytes) }
         openGateway(node)
         trace.line(now) { "node \(node.id) started" }
         schedule(node, .tick, after: networkChance.microseconds(1...10_000))
@@ -277,7 +281,8 @@ extension Simulation {
         case .deliver(let from, let epoch, let lane): deliver(from, epoch, lane, to: node)
         case .peerUp(let peer):
             trace.note(3, now.nanoseconds, UInt64(node.index << 8 | peer))
-            for broker in node.brokers { broker.onPeerUp(nodes[peer].id) }
+            let waiting = SimulatedLinkQueue(self, row: network.link(node.index, peer))
+            for broker in node.brokers { broker.onPeerUp(nodes[peer].id, waiting: waiting) }
         case .peerDown(let peer):
             trace.note(4, now.nanoseconds, UInt64(node.index << 8 | peer))
             network.believesUp[network.link(node.index, peer)] = false
@@ -342,7 +347,7 @@ extension Simulation {
             fail("node \(node.id), group \(group), entry \(index): \(reason)")
         case .caughtUp(let shard):
             node.settledShards.insert(shard)
-            guard node.settledShards.count == swarm.shards else { return }
+            guard node.settledShards.count == node.brokers.count else { return }
             node.isInDoubt = false
             sometimes.note(.caughtUp)
         case .agreed(let agreed): if agreed.revision > node.agreed?.revision ?? 0 { node.agreed = agreed }

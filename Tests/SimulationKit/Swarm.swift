@@ -15,7 +15,8 @@ struct Swarm {
     /// Of keys, behind the others.
     var keyPartitions = 0
     var allPartitions: Int { partitions + keyPartitions }
-    var shards: Int
+    /// The numbers of shards that nodes take in turn, and change when they restart.
+    var shards: [Int]
     var replicationFactor: Int
     var namespaces: NamespaceTable
     var rooms: [String]
@@ -44,7 +45,10 @@ struct Swarm {
         let needsThree = options.isLiveness || options.planted != nil || options.changesLog || options.turnsBack
         if needsThree { nodes = max(nodes, 3) }
         partitions = chance.pick([1, 1, 1, 2, 2, 4, 8, 16])
-        shards = partitions > 1 && chance.chance(1, in: 4) ? 2 : 1
+        let isSharded = partitions > 1 && chance.chance(1, in: 4)
+        // A copy, so that these draws do not change what else a seed means.
+        var aside = chance
+        shards = isSharded || aside.chance(1, in: 6) ? (0..<5).map { _ in aside.pick([1, 2, 2, 3, 3, 8, 70]) } : [1]
         replicationFactor = min(nodes, chance.pick([1, 2, 3, 3, 3, 3, 3, 3]))
         if needsThree { replicationFactor = 3 }
         namespaces = Swarm.drawNamespaces(&chance)
@@ -95,7 +99,7 @@ struct Swarm {
         publishSpacing = chance.pick([.milliseconds(5), .milliseconds(20), .milliseconds(50)])
         payload = chance.pick([8, 40, 300])
         log = Swarm.drawLog(&chance)
-        broker = Swarm.drawBroker(&chance, self: nodes, partitions, shards, replicationFactor, namespaces)
+        broker = Swarm.drawBroker(&chance, self: nodes, partitions, replicationFactor, namespaces)
         if operations.contains(.keys) { keyPartitions = 1 }
         broker.keyPartitions = keyPartitions
         broker.pollInterval = chance.pick([.milliseconds(100), .milliseconds(500)])
@@ -119,6 +123,9 @@ struct Swarm {
         // By their numbers of arguments, all commands are slow, or most writes, or none.
         broker.slowElements = chance.pick([2, 3, 20_000, 20_000])
         broker.longApplyBytes = chance.pick([1, 200, 2048])
+        broker.pendingBytes = aside.pick([4 << 10, 64 << 20, 64 << 20])
+        broker.link = LinkLimits(capacity: aside.pick([2 << 10, 64 << 20, 64 << 20]))
+        broker.link.smallPayload = 1
         if options.hasLocks { prepareForLocks(&chance) }
     }
 
@@ -181,7 +188,6 @@ struct Swarm {
         _ chance: inout Xoshiro256,
         self nodes: Int,
         _ partitions: Int,
-        _ shards: Int,
         _ replicationFactor: Int,
         _ namespaces: NamespaceTable
     ) -> BrokerSettings {
@@ -190,7 +196,7 @@ struct Swarm {
             node: ids[0],
             nodes: ids.map { ClusterNode(id: $0, name: "n\($0)") },
             controlVoters: Array(ids.prefix(5)),
-            hub: HubSettings(map: PartitionMap(partitions: partitions, shards: shards), namespaces: namespaces),
+            hub: HubSettings(map: PartitionMap(partitions: partitions), namespaces: namespaces),
             replicationFactor: replicationFactor,
             seed: 0
         )

@@ -52,7 +52,8 @@ import Testing
         for file in ["docs/semantics.md", "ARCHITECTURE.md", "cluster.toml"] {
             #expect(text.contains("(\(file))") && Repository.exists(file))
         }
-        #expect(text.contains("swift run -debug-info-format none vencejo cluster"))
-        #expect(text.contains("VENCEJO_OPTIMIZES=1 swift test -debug-info-format none --no-parallel"))
+        for script in [".ci/cluster", ".ci/test"] {
+            #expect(text.contains("\n\(script)\n") && Repository.exists(script))
+        }
     }
 }

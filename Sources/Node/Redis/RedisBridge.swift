@@ -170,6 +170,8 @@ final class RedisBridge: Sendable {
         ]
     }
 
+    func broadcasts() async -> UInt64 { await status().counters.broadcasts }
+
     func metrics(_ text: inout PrometheusText, node: String) async {
         text.write(RedisBridge.metrics, of: await status(), node: node)
     }

@@ -114,6 +114,7 @@ struct RedisNodeReport: NodeReporting {
         var text = PrometheusText()
         text.write(NodeMetrics.node, of: configuration, node: name)
         text.write(NodeMetrics.gateway, of: gateway, node: name)
+        text.write(NodeMetrics.fanOut, of: await bridge.broadcasts(), node: name)
         await bridge.metrics(&text, node: name)
         text.write(NodeMetrics.loops, of: shards, node: name)
         return text.text

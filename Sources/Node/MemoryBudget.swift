@@ -1,0 +1,29 @@
+import ClusterConfiguration
+import EventLoops
+
+/// Divides a node's memory among its queues and caches. What is left is for keys, rooms and connections.
+struct MemoryBudget {
+    /// Publishes and commands that wait for their owners' answers.
+    let pendingBytes: Int
+    /// The newest messages of one partition.
+    let tailBytes: Int
+    /// The entries of one write-ahead file, which stay in memory until they are in segments.
+    let walFileBytes: Int
+    /// The full write-ahead files that may wait for that.
+    let sealedFiles: Int
+    /// One group's entries on their way to a follower, which keeps them until its disk has them.
+    let inflightBytes: Int
+
+    private static let ownLimit = Int(clamping: MemoryRoom.total())
+
+    init(_ configuration: ClusterConfiguration, memory: Int = MemoryBudget.ownLimit) {
+        let (log, partitions) = (configuration.log, configuration.cluster.partitions)
+        let pending = configuration.limits.pendingBytes
+        pendingBytes = pending > 0 ? pending : min(max(memory / 16, 4 << 20), 1 << 30)
+        let cache = log.cacheSize > 0 ? log.cacheSize : memory / 4
+        tailBytes = min(log.tailRingBytes, cache / 2 / partitions)
+        sealedFiles = cache < 1 << 30 ? 2 : 4
+        walFileBytes = max(1 << 20, cache / 2 / (sealedFiles + 1))
+        inflightBytes = min(configuration.raft.maxInflightBytes, max(256 << 10, memory / 8 / partitions))
+    }
+}

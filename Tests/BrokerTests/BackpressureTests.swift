@@ -1,0 +1,161 @@
+import Hubs
+import OwnThread
+import PeerProtocol
+import Primitives
+import Raft
+import Rooms
+import Testing
+
+@testable import Broker
+
+@Suite(.ownThread(nice: 5)) struct BackpressureTests {
+    /// Sendable, because each test has one thread.
+    private final class Count: SharedCount, @unchecked Sendable {
+        var value = 0
+        func add(_ delta: Int) { value += delta }
+    }
+
+    private let cluster: MiniCluster
+    private let owner: Int
+    private let other: Int
+    private let text = String(repeating: "x", count: 10_000)
+
+    init() throws {
+        cluster = try MiniCluster(partitions: 1) {
+            $0.keyPartitions = 1
+            $0.pendingBytes = 400_000
+            $0.batchBytes = 20_000
+            $0.link = LinkLimits(capacity: 64 * 50_000)
+        }
+        cluster.tell([1: 4, 2: 4, 3: 4])
+        cluster.run(milliseconds: 5000)
+        owner = try #require(cluster.owner(of: "a"))
+        other = owner % 3 + 1
+    }
+
+    /// Makes a link full, until the test resets the count.
+    private func fillLink(from: Int, to: Int) -> Count {
+        let count = Count()
+        count.value = 1 << 30
+        cluster.broker(from).context.watchLink(to: NodeID(UInt64(to)), waiting: count)
+        return count
+    }
+
+    private func run(_ milliseconds: Int, _ clients: MiniClient...) {
+        cluster.run(milliseconds: milliseconds)
+        MiniClient.deliver(cluster, clients)
+    }
+
+    @Test("a relay keeps what its link has no room for, and sends it in order", arguments: ["a", "be:a"])
+    func relayWaits(room: String) {
+        let (publisher, reader) = (MiniClient(cluster, on: other), MiniClient(cluster, on: owner))
+        reader.subscribe(room)
+        run(50, reader)
+        let link = fillLink(from: other, to: owner)
+        for text in ["1", "2"] { publisher.publish(room, text) }
+        run(100, reader)
+        #expect(reader.received[room] == nil)
+        link.value = 0
+        publisher.publish(room, "3")
+        run(100, reader)
+        #expect(reader.received[room]?.map(\.text) == ["1", "2", "3"])
+        #expect(cluster.broker(other).hub.backlog.total == Backlog.Amount())
+    }
+
+    @Test("a node behind a full link delays nobody, and later gets its entries and its subscribers' messages")
+    func slowFollower() {
+        let (publisher, reader) = (MiniClient(cluster, on: owner), MiniClient(cluster, on: other))
+        reader.subscribe("a")
+        run(50, reader)
+        let link = fillLink(from: owner, to: other)
+        for _ in 1...3 { publisher.publish("a", text) }
+        run(100, publisher, reader)
+        #expect(publisher.published.values.count { (try? $0.get()) != nil } == 3)
+        #expect(link.value == 1 << 30, "no payload was added")
+        link.value = 0
+        run(100, reader)
+        #expect(reader.received["a"]?.map(\.offset) == [1, 2, 3])
+        let group = GroupID(partition: PartitionID(0))
+        #expect(cluster.log(other, group).count == cluster.log(owner, group).count)
+    }
+
+    @Test("a full backlog refuses publishes, and takes the node out of service only when nobody answers it")
+    func fullBacklog() {
+        let (publisher, broker) = (MiniClient(cluster, on: other), cluster.broker(other))
+        var sent = 0
+        cluster.isLost = { _, _, message in
+            guard case .publish(let stream) = message else { return false }
+            sent += stream.commands.count
+            return true
+        }
+        for _ in 1...50 { publisher.publish("a", text) }
+        run(1000, publisher)
+        #expect(publisher.published.values.count { $0 == .failure(.busy) } == 10)
+        #expect(broker.hub.isBackedUp && broker.status().readiness == .ready)
+        run(11_000, publisher)
+        #expect(broker.status().readiness == .stuck)
+        #expect(sent < 60, "each retry has only the first commands")
+        cluster.isLost = { _, _, _ in false }
+        run(3000, publisher)
+        #expect(!broker.hub.isBackedUp && broker.status().readiness == .ready)
+    }
+
+    @Test("publishes of Redis clients wait rather than being refused")
+    func redisClients() {
+        let publisher = MiniClient(cluster, on: other)
+        let commands = (1...50).map { _ in publisher.publishCounted("a", text) }
+        run(200, publisher)
+        #expect(commands.allSatisfy { publisher.counted[$0] == .success(0) })
+    }
+
+    @Test("best-effort publishes are answered late while the node is backed up")
+    func bestEffortIsPaced() {
+        let publisher = MiniClient(cluster, on: other)
+        _ = fillLink(from: other, to: owner)
+        for _ in 1...20 { publisher.publish("be:a", text) }
+        run(20, publisher)
+        let last = publisher.publish("be:a", text)
+        run(50, publisher)
+        #expect(publisher.published[last] == nil)
+        run(300, publisher)
+        #expect((try? publisher.published[last]?.get()) != nil)
+    }
+
+    @Test("what frees space is accepted when all disks are full")
+    func fullDisks() {
+        let client = MiniClient(cluster, on: other)
+        client.publish("a", "kept")
+        client.execute("SET k v")
+        run(100, client)
+        for number in 1...3 { cluster.broker(number).onDisk(.full) }
+        run(2000, client)
+        let publish = client.publish("a", "more")
+        let orders = [RoomOrder.clear(RoomName("a")), .cancel(RoomName("a"), id: [1])].map { client.order($0) }
+        let commands = ["SET k w", "DEL k", "FLUSHALL"].map { client.execute($0) }
+        run(200, client)
+        #expect(client.published[publish] == .failure(.noRoom))
+        #expect(orders.map { client.published[$0] } == [.success(.removed(1)), .success(.removed(0))])
+        #expect(commands.map(client.reply) == ["noRoom", ":1\r\n", "+OK\r\n"])
+    }
+
+    @Test("any shard may use the whole backlog, and the others see it")
+    func sharedBacklog() {
+        var first = Backlog(limit: Backlog.Amount(commands: 100, bytes: 1000))
+        first.share(commands: Count(), bytes: Count())
+        var second = first
+        first.replace(Backlog.Amount(), with: Backlog.Amount(commands: 99))
+        first.exchange()
+        second.exchange()
+        #expect(!second.isFull)
+        second.replace(Backlog.Amount(), with: Backlog.Amount(commands: 1))
+        #expect(second.isFull)
+    }
+
+    @Test("a set of shards holds each of 256")
+    func shardSet() {
+        var set = ShardSet()
+        for shard in [255, 64, 0, 63, 128] { set.insert(shard) }
+        set.remove(0)
+        #expect(Array(set) == [63, 64, 128, 255])
+    }
+}
