@@ -38,7 +38,8 @@ package struct Backlog {
     /// Joins the other shards of the node.
     package mutating func share(commands: any SharedCount, bytes: any SharedCount) { shared = (commands, bytes) }
 
-    package var isFull: Bool { total.commands >= limit.commands || total.bytes >= limit.bytes }
+    package var isFull: Bool { total.commands >= limit.commands || isOutOfMemory }
+    var isOutOfMemory: Bool { total.bytes >= limit.bytes }
 
     /// - Parameter coming: what is on its way to a relay, and not counted yet.
     func isBackedUp(with coming: Amount) -> Bool {

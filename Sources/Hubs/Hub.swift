@@ -255,7 +255,7 @@ package final class Hub {
 
     /// No owner answers a best-effort message, so the hub does.
     private func announce(_ token: RequestToken, _ room: RoomName, _ body: ArraySlice<UInt8>) {
-        guard !backlog.isFull else { return directives.append(.published(token, .failure(.busy))) }
+        guard !backlog.isOutOfMemory else { return directives.append(.published(token, .failure(.busy))) }
         let partition = settings.map.partition(of: room)
         ask(.announce(partition, room, body: body), partition)
         coming.bytes += body.count

@@ -21,7 +21,7 @@ extension Lines {
 }
 
 extension RealProcesses {
-    /// Other people's clients, unmodified. They need a Python with them, as `.ci/run` makes one:
+    /// Other people's clients, unmodified. They need a Python with them, as `.ci/test` makes one:
     ///
     ///     python3 -m venv .build/venv
     ///     .build/venv/bin/pip install centrifuge-python pyjwt websockets redis python-socketio aiohttp

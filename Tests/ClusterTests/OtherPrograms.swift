@@ -2,7 +2,7 @@ import Foundation
 
 @testable import vencejo
 
-/// A Python with other people's clients. See `.ci/run` for what it installs, and where.
+/// A Python with other people's clients. See `.ci/test` for what it installs, and where.
 enum Python {
     static let executable =
         ProcessInfo.processInfo.environment["VENCEJO_PYTHON"] ?? Checkout.root + "/.build/venv/bin/python"

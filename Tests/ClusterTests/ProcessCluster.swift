@@ -377,7 +377,7 @@ final class ProcessCluster: Sendable {
     /// The sum of a metric over its labels. Nil if the node does not have it.
     func metric(_ name: String, of index: Int) async throws -> Double? {
         let values = try await admin(index).get("/metrics").text.split(separator: "\n")
-            .filter { $0.hasPrefix("vencejo_\(name){") }.compactMap {
+            .filter { $0.hasPrefix(name + "{") }.compactMap {
                 $0.split(separator: " ").last.flatMap(Double.init)
             }
         return values.isEmpty ? nil : values.reduce(0, +)
