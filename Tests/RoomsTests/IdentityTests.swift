@@ -65,6 +65,10 @@ extension Partition {
         #expect(try send(RoomOrder.cancel(RoomName(room), id: [1]).encoded()) == .removed(1))
     }
 
+    fileprivate var due: Timestamp? {
+        state.scheduled(in: RoomName("a"), after: SchedulePlace(), limit: 1).messages.first?.due
+    }
+
     fileprivate func at(_ offset: UInt64) -> Position { Position(epoch: head("a").epoch, offset: offset) }
 }
 
@@ -84,10 +88,10 @@ extension Partition {
         let due = partition.now + 1000
         try partition.remind(after: 1000)
         partition.now += 100
-        #expect(try partition.remind(after: 1000) == .scheduled(due) && partition.state.nextRelease == due)
+        #expect(try partition.remind(after: 1000) == .scheduled(due) && partition.due == due)
         try partition.remind(after: 5000, key: keyOfMove)
         try partition.remind(after: 1000)
-        #expect(partition.state.nextRelease == partition.now + 5000)
+        #expect(partition.due == partition.now + 5000)
         try partition.cancel()
         try partition.entry { $0.recover(epochSeed: 77) }
         try partition.restart()
