@@ -53,7 +53,8 @@ struct MemberAddresses: Sendable {
                 (peer.host, peer.port) = (metadata.host, Int(metadata.meshPort))
             } else if let named = listed.first(where: { $0.id == node.name }) {
                 (peer.host, peer.port) = (named.host, named.meshPort)
-            } else if isRelocated {
+            } else if isRelocated || list.former.contains(where: { $0.id == node.id }) {
+                // While the log is replayed, the list may have nodes that were given up later.
                 (peer.host, peer.port) = ("", 0)
             }
             return peer

@@ -107,7 +107,10 @@ struct NodeStorage: Sendable {
                     isCopy: sign != nil
                 )
             } ?? false
-        if isElsewhere { members?.gossip = [:] }
+        // On a copy, the file outranks what the directory remembers.
+        for node in members?.nodes ?? [] where isElsewhere || (sign != nil && listed.contains { $0.id == node.name }) {
+            members?.gossip[node.id] = nil
+        }
         (self.members, self.isElsewhere) = (members, isElsewhere)
         let wasRelocated = try store.readMeta(MemberAddresses.file) != nil
         addresses = MemberAddresses(listed: listed, isRelocated: isElsewhere || wasRelocated)
@@ -195,10 +198,8 @@ struct NodeStorage: Sendable {
 
     /// The node takes part, here and on this directory.
     func adopt() async throws {
-        if isElsewhere, let members {
-            try await write(MemberAddresses.file, [1])
-            try await write(MemberList.file, members.encoded)
-        }
+        if isElsewhere { try await write(MemberAddresses.file, [1]) }
+        if isElsewhere || signOfRestore != nil, let members { try await write(MemberList.file, members.encoded) }
         try await directory.adopt()
     }
 
