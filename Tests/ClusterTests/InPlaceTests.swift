@@ -26,7 +26,7 @@ extension RealProcesses {
         )
         func files() async throws {
             try await ProcessCluster.run { cluster in
-                try await cluster.startAtLevel3()
+                try await cluster.startAtNewestLevel()
                 try await Self.publish(cluster, 3)
                 for index in 0...2 { try await cluster.takeImage(index) }
                 let lost = try await Self.publish(cluster, 4)
@@ -53,7 +53,7 @@ extension RealProcesses {
         )
         func blocks() async throws {
             try await ProcessCluster.run { cluster in
-                try await cluster.startAtLevel3()
+                try await cluster.startAtNewestLevel()
                 try await Self.publish(cluster, 3)
                 for index in 0...2 { try await cluster.takeImage(index) }
                 let last = try await Self.publish(cluster, 4)
@@ -93,7 +93,7 @@ extension RealProcesses {
             var options = ProcessCluster.Options()
             options.nodes = 1
             try await ProcessCluster.run(options) { cluster in
-                try await cluster.startAtLevel3()
+                try await cluster.startAtNewestLevel()
                 let (first, data) = (try await Self.publish(cluster), cluster.nodes[0].data)
                 await cluster.kill(0)
                 #expect(try await Executable.run("/bin/chown", ["-R", "\(getuid())", data]).exit == .code(0))

@@ -1,4 +1,5 @@
 import Admin
+import Effort
 import Foundation
 import Testing
 import VencejoClient
@@ -24,7 +25,7 @@ extension RealProcesses {
         @Test("declared moves keep epochs, and need only a majority of the members", .timeLimit(.minutes(3)))
         func declared() async throws {
             try await ProcessCluster.run(Self.options()) { cluster in
-                try await cluster.startAtLevel3()
+                try await cluster.startAtNewestLevel()
                 let first = try await cluster.publishOnce()
                 for index in 0...2 { await cluster.stop(index) }
                 for index in 0...2 { try await Self.move(cluster, index) }
@@ -50,10 +51,14 @@ extension RealProcesses {
             }
         }
 
-        @Test("an outdated copy does not pass for a move, whatever the operator says", .timeLimit(.minutes(3)))
+        @Test(
+            "an outdated copy does not pass for a move, whatever the operator says",
+            .thorough,
+            .timeLimit(.minutes(3))
+        )
         func outdated() async throws {
             try await ProcessCluster.run(Self.options()) { cluster in
-                try await cluster.startAtLevel3()
+                try await cluster.startAtNewestLevel()
                 try await cluster.takeImage(1)
                 // Only n1 and n2 get the message.
                 await cluster.stop(2)
@@ -79,7 +84,7 @@ extension RealProcesses {
         @Test("a copy that has taken part is the original, and no declaration is copied", .timeLimit(.minutes(2)))
         func adoptedOnce() async throws {
             try await ProcessCluster.run(Self.options(nodes: 1)) { cluster in
-                try await cluster.startAtLevel3()
+                try await cluster.startAtNewestLevel()
                 let first = try await cluster.publishOnce()
                 await cluster.stop(0)
                 try await Self.move(cluster, 0)
@@ -99,7 +104,7 @@ extension RealProcesses {
         @Test("a staging copy never contacts the original, not even for a node that it lacks", .timeLimit(.minutes(3)))
         func staging() async throws {
             try await ProcessCluster.run(Self.options()) { production in
-                try await production.startAtLevel3()
+                try await production.startAtNewestLevel()
                 try await production.publishOnce()
                 var options = Self.options()
                 options.founders = 2
@@ -131,7 +136,7 @@ extension RealProcesses {
         @Test("after a restore the old nodes exit, whichever side starts first", .timeLimit(.minutes(3)))
         func restored() async throws {
             try await ProcessCluster.run(Self.options()) { cluster in
-                try await cluster.startAtLevel3()
+                try await cluster.startAtNewestLevel()
                 try await cluster.publishOnce()
                 let (file, config) = (cluster.directory + "/all.backup", ["--config", cluster.configurationPath])
                 try #require(try await Executable.run(["backup", "--to", file] + config).exit == .code(0))

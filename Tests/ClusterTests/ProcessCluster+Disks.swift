@@ -77,7 +77,7 @@ extension ProcessCluster {
     func awaitMarks() async throws { try await Task.sleep(for: .milliseconds(1700)) }
 
     /// Starts all nodes, and waits until they have agreed on the newest feature level and saved that.
-    func startAtLevel3() async throws {
+    func startAtNewestLevel() async throws {
         try await startAndAwaitReady()
         for index in nodes.indices {
             #expect(try await eventually(within: 30) { try await self.status(index).isAtNewestLevel })

@@ -71,7 +71,7 @@ private struct ChangingCluster {
     init(_ cluster: ProcessCluster, seed: UInt64) async throws {
         self.cluster = cluster
         random = Xoshiro256(seed: seed)
-        try await cluster.startAtLevel3()
+        try await cluster.startAtNewestLevel()
         named = ["VENCEJO_CLUSTER_ID": try #require(try await cluster.status(0).clusterID)]
     }
 

@@ -18,6 +18,8 @@ extension RealProcesses {
             var spaced: UInt64
             /// The data has the user `ann` of Redis clients.
             var hasUser = false
+            /// The data has the keyed room `board:a`, in which `ann` and `bob` were set and `bob` was removed.
+            var hasTable = false
 
             var testDescription: String { version }
         }
@@ -36,6 +38,14 @@ extension RealProcesses {
                 spaced: 0xe3c8_3737_f715_5cc1,
                 hasUser: true
             ),
+            Release(
+                version: "0.3.0",
+                orders: 0xf341_6605_2a86_ecd7,
+                lobby: 0x8e15_0a64_98c1_aa17,
+                spaced: 0x689c_f67c_7303_0571,
+                hasUser: true,
+                hasTable: true
+            ),
         ]
 
         /// As the cluster that wrote the data had it. Nothing expires, or the data would be gone one day.
@@ -43,7 +53,14 @@ extension RealProcesses {
             var options = ProcessCluster.Options()
             options.partitions = 2
             options.hasRedisClients = true
-            options.sections = "retention_time = 0"
+            options.sections = """
+                retention_time = 0
+                [[namespace]]
+                prefix = "board:"
+                keyed = true
+                anonymous_subscribe = true
+                anonymous_publish = true
+                """
             return options
         }
 
@@ -102,13 +119,15 @@ extension RealProcesses {
         }
 
         @Test(
-            "data of a former release opens whole: messages, positions, named cursors, keys and users",
+            "data of a former release opens whole: messages, positions, named cursors, tables, keys and users",
             .timeLimit(.minutes(3)),
             arguments: releases
         )
         func data(of release: Release) async throws {
             try await ProcessCluster.run(Self.options) { cluster in
                 try Self.unpack(release.version, for: cluster)
+                // Since 0.3.0, a directory shows that it is a copy.
+                for index in 0...2 { #expect(try await cluster.adopt(index, "--after-crash").exit == .code(0)) }
                 try await cluster.startAndAwaitReady()
                 let client = try await cluster.client(0)
                 try await Self.checkRooms(client, release)
@@ -124,6 +143,10 @@ extension RealProcesses {
                 let next = try await client.publish("lobby", Array("1".utf8))
                 #expect(next.position == RoomPosition(epoch: release.lobby, offset: 151))
                 await client.close()
+                if release.hasTable {
+                    let table = try await cluster.post(1, "/api/map_read_state", #"{"channel":"board:a","limit":9}"#)
+                    #expect(table.text.contains(#""key":"ann""#) && !table.text.contains("bob"), "\(table.text)")
+                }
 
                 let redis = try await RedisSocket.connect(cluster.nodes[2].resp)
                 try await Self.checkKeys(redis)

@@ -82,7 +82,7 @@ extension RealProcesses {
 
                 let empty = ["serve", "--config", cluster.configurationPath, "--data", cluster.directory + "/empty"]
                 try await expectRefusal(by: "Redis", cluster.start(0, arguments: empty))
-                cluster.redis?.stop()
+                cluster.redis?.kill()
                 try await expectRefusal(by: cluster.nodes[0].data, cluster.start(0))
 
                 // Without its directory and without Redis, a node finds out later.
