@@ -96,7 +96,7 @@ extension RealProcesses {
                     try PlainSocket.connect(port, "/ws", headers: [("X-Forwarded-For", "192.0.2.1")])
                 }
                 for room in ["closed:a", "best:a"] {
-                    for _ in 0..<20 { clients[0].send(#"{"room":"\#(room)","content":"x"}"#) }
+                    for _ in 0..<20 { clients[0].send(#"{"room":"\#(room)","user":"u","content":"x"}"#) }
                 }
                 _ = try await clients[0].await { "\($0)".contains("too many publications from this address") }
                 let redis = try await RedisSocket.connect(cluster.nodes[0].resp)

@@ -84,7 +84,7 @@ extension RealProcesses {
                 try await awaitCount("namespace_connections", 0)
                 #expect(try await !ask(bob, "join", "acme:a").contains("error"))
 
-                for _ in 0..<20 { second.send(#"{"room":"acme:a","content":"x"}"#) }
+                for _ in 0..<20 { second.send(#"{"room":"acme:a","user":"u","content":"x"}"#) }
                 _ = try await second.await { "\($0)".contains("namespace is used up") }
 
                 _ = await cluster.kill(0)
