@@ -104,7 +104,7 @@ struct QuotaTests {
         let first = try connect()
         if case .text = first.answer {} else { Issue.record("bob is refused") }
         #expect(try connect().answer == .close(3013))
-        #expect(places.roleCounts.map(\.count) == [0])
+        #expect(await node.onLoop { _, _ in places.roleCounts.map(\.count) } == [0])
         await node.stop()
     }
 
