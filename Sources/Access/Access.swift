@@ -103,7 +103,10 @@ package struct AccessRules: Equatable, Sendable {
         let roles = action == .read ? subscribeRoles : publishRoles
         if let grant = grant(by: roles, to: identity) { return .allowed(grant) }
         let guestRefusal = action == .read ? anonymousReadRefusal : anonymousPublishRefusal
-        if identity.isGuest { return guestRefusal.map(AccessDecision.denied) ?? .allowed(.anonymous) }
+        if identity.isGuest {
+            guard let guestRefusal else { return .allowed(.anonymous) }
+            if !identity.isAuthenticated || roles.isEmpty { return .denied(guestRefusal) }
+        }
         guard roles.isEmpty else { return .denied(action == .read ? .subscribeRole : .publishRole) }
         guard deniesByDefault else { return .allowed(.byDefault) }
         return guestRefusal == nil ? .allowed(.anonymous) : .denied(.notGranted)
