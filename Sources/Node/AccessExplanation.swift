@@ -3,6 +3,7 @@ import ClusterConfiguration
 import EventLoops
 import Logging
 import Tokens
+import WebSocket
 
 /// The answer of `vencejo explain`: whether a client may do something in a room, and by which rule.
 package struct AccessExplanation: Equatable, Sendable {
@@ -93,6 +94,9 @@ package struct AccessExplanation: Equatable, Sendable {
         let shards = Shards(count: 1)
         try await tokens.fetchFirst(live, shards[0], logger)
         try await shards.shutDown()
+        guard HTTPURL(configuration.auth.tokenKeys) == nil || tokens.hasFetched else {
+            throw NodeError.tokens("the token cannot be checked without the keys at auth.token_keys")
+        }
         return tokens.keys
     }
 }

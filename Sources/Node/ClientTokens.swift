@@ -78,6 +78,9 @@ final class ClientTokens: Sendable {
         }
     }
 
+    /// Usable keys have come from the address.
+    var hasFetched: Bool { fetched.withLock { $0 != nil } }
+
     /// Gets the keys before the first clients come, if they are at an address. Returns after 5 seconds at the latest.
     func fetchFirst(_ live: LiveSettings, _ shard: Shard?, _ logger: Logger) async throws {
         guard let url = HTTPURL(live.current.auth.tokenKeys), let shard else {
