@@ -137,7 +137,7 @@ struct BackupCommand: AsyncParsableCommand {
                 let nodes = try await BackupNodes(configuration)
                 let last =
                     try since == "last"
-                    ? directory?.last(of: nodes.clusterID) : since.map { try keys.read($0, "check") }
+                    ? directory?.last(of: nodes.clusterID) : since.flatMap { try BackupDirectory.backup(at: $0, keys) }
                 var run = BackupRun(
                     nodes,
                     interruption,

@@ -34,15 +34,18 @@ final class BackupDirectory {
         return "\(header.cut.cluster)-\(time)\(kind)\(suffix)"
     }
 
-    /// A path for a new backup. If another one has its second, it takes the next, so that names keep their order.
+    /// A path for a new backup. Backups in quick succession take later seconds, so that names keep their order.
     func newPath(for header: BackupHeader) -> String {
         func path(_ time: Timestamp, since: UInt64?) -> String {
             var named = header
             (named.cut.time, named.since) = (time, since)
             return "\(self.path)/\(BackupDirectory.name(of: named))"
         }
+        func isTaken(_ time: Timestamp) -> Bool {
+            [nil, header.id].contains { access(path(time, since: $0), F_OK) == 0 }
+        }
         var time = header.cut.time
-        while [nil, header.id].contains(where: { access(path(time, since: $0), F_OK) == 0 }) { time += 1000 }
+        while let taken = stride(from: time, to: time + 10_000, by: 1000).first(where: isTaken) { time = taken + 1000 }
         return path(time, since: header.since)
     }
 
@@ -87,6 +90,11 @@ final class BackupDirectory {
         }
         let chain = catalog.chain(endingWith: last)
         guard chain[0].header.since == nil else { return restart("the backup before \(chain[0].name) is missing") }
+        // It may have been the chain's end, which a new increment would then fork.
+        let prefix = last.header.cut.cluster + "-"
+        for name in unreadable where name > last.name && name.hasPrefix(prefix) {
+            if name.dropFirst(prefix.count).first?.isNumber == true { return restart("\(name) cannot be read") }
+        }
         let (begin, end) = (chain[0].header.cut.time, last.header.cut.time)
         guard begin <= end, end - begin < BackupDirectory.longestChain else { return nil }
         for row in chain {
@@ -96,6 +104,26 @@ final class BackupDirectory {
             guard verify(row) != nil else { return restart("\(row.name) is damaged") }
         }
         return verify(last)
+    }
+
+    /// Reads the backup that `--since` names, and those before it that lie beside it. Nil if one of these is damaged.
+    static func backup(at file: String, _ keys: BackupKeys) throws -> VerifiedBackup? {
+        let backup = try keys.read(file, "check")
+        let folder = file.lastIndex(of: "/").map { String(file[..<$0]) } ?? "."
+        guard backup.header.since != nil, let directory = BackupDirectory(folder.isEmpty ? "/" : folder, keys) else {
+            return backup
+        }
+        let catalog = (try? directory.catalog()) ?? BackupCatalog([])
+        let chain = catalog.chain(endingWith: .init(name: file, header: backup.header))
+        for row in chain.dropLast() where directory.verify(row) == nil {
+            return directory.restart("\(row.name) is damaged")
+        }
+        if chain[0].header.since != nil {
+            Output.error(
+                "vencejo: warning: a restore will need the backup before \(chain[0].name), which was not found beside it"
+            )
+        }
+        return backup
     }
 
     private func restart(_ reason: String) -> VerifiedBackup? {

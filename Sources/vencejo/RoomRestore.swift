@@ -134,10 +134,11 @@ struct RoomRestore: Sendable {
 
     /// Returns the next messages of the backup, and after them the overdue ones. Nil at the end.
     private func savedPage(from offset: inout UInt64, _ overdue: [ScheduledMessage]) throws -> [Publication]? {
-        let end = state.head(of: room).next
-        var page = try logs.messages(of: room, in: state, from: offset)
-        if page.isEmpty, offset <= end {
-            page = zip(end..., overdue).map { Publication(offset: $0, timestamp: $1.due, body: $1.body[...]) }
+        // Without those that had expired, and were only kept for a webhook.
+        let head = state.head(of: room, at: state.now)
+        var page = try logs.messages(of: room, in: state, from: max(offset, head.first))
+        if page.isEmpty, offset <= head.next {
+            page = zip(head.next..., overdue).map { Publication(offset: $0, timestamp: $1.due, body: $1.body[...]) }
         }
         guard let last = page.last else { return nil }
         offset = last.offset + 1

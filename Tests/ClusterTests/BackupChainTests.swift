@@ -56,9 +56,16 @@ extension RealProcesses {
                 unlink(middle)
                 try await cluster.fail(["backup", "check", folder], saying: "is missing")
                 let base = try await next(cluster, folder, isFull: true)
-                try await next(cluster, folder, isFull: false)
+                let last = try await next(cluster, folder, isFull: false)
                 truncate(base, 500)
+                #expect(
+                    try await cluster.succeed(["backup", "--to", folder + ".backup", "--since", last]).contains(
+                        "taking a full backup"
+                    )
+                )
                 try await cluster.fail(["backup", "check", folder], saying: "is damaged")
+                try await next(cluster, folder, isFull: true)
+                truncate(try await next(cluster, folder, isFull: false), 10)
                 try await next(cluster, folder, isFull: true)
             }
         }
