@@ -49,11 +49,12 @@ enum SpareMemory {
     /// Returns how much must be spare for a release in this round, or nil if there is none.
     ///
     /// Allocations wait meanwhile. With less than a tenth of a processor in use, nobody notices. A node that is never
-    /// that quiet does it for much memory only, and less often: after a FLUSHALL, for example.
+    /// that quiet does it for much memory only, and less often: after a FLUSHALL, for example. Deleting streams takes
+    /// too little work for `Lull` to notice, so the threshold of a small node is small too.
     ///
     /// - Parameter worked: the seconds of processor time since the last round.
     static func threshold(in round: Int, worked: Double, residentBytes: Int) -> Int? {
-        if worked < Double(interval) / 10 { return least }
+        if worked < Double(interval) / 10 { return min(least, max(1 << 20, residentBytes / 32)) }
         return round % busyRounds == 0 ? max(4 * least, residentBytes / 8) : nil
     }
 }

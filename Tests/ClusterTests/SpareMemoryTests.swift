@@ -15,6 +15,9 @@ import Testing
         #expect((0..<5).map { look(0, 5001 + $0) } == ["seal", "release", "release", "release", "-"])
     }
 
+    @Test("a small node gives back a few megabytes that were freed without noticeable work")
+    func smallNode() { #expect(SpareMemory.threshold(in: 1, worked: 0, residentBytes: 64 << 20) == 2 << 20) }
+
     @Test("a quiet node gives spare memory back in every round, and a busy one within a minute if it is much")
     func rounds() {
         let minute = 60 / SpareMemory.interval
