@@ -19,6 +19,15 @@ import Testing
         return try await LocalRESPServer.start(settings: settings, actions: actions)
     }
 
+    @Test("a read that times out at a reachable owner does not blame the quorum")
+    func timedOutRead() async throws {
+        let server = try await LocalRESPServer.start(settings: RESPSettings())
+        try await server.onLoop { broker, _ in broker.failure = .timeout }
+        let reply = try RESPClient(server)("GET key")
+        #expect(reply.hasPrefix("-LOADING timeout") && reply.contains("slow commands"))
+        await server.stop()
+    }
+
     @Test("Each refusal is counted and told with who and why, but without passwords and keys")
     func reasons() async throws {
         var settings = RESPSettings()

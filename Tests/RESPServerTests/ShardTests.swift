@@ -1,3 +1,4 @@
+import Dispatch
 import LocalRESP
 import OwnThread
 import RESPServer
@@ -5,6 +6,30 @@ import Testing
 
 @Suite("Several shards", .ownThread)
 struct ShardTests {
+    @Test(
+        "a change is not acknowledged before every shard knows it",
+        arguments: ["CONFIG SET timeout 100", "ACL SETUSER ann on", "CLIENT PAUSE 1", "CLIENT UNPAUSE", "MONITOR"]
+    )
+    func acknowledgement(line: String) async throws {
+        let server = try await LocalRESPServer.start(settings: RESPSettings(), shardCount: 2)
+        let clients = try (0..<2).map { _ in try RESPClient(server) }
+        for client in clients { #expect(client("PING") == "PONG") }
+        // Holds up the first shard. The second client is on the other one.
+        let (gate, held) = (DispatchSemaphore(value: 0), AsyncStream<Void>.makeStream())
+        async let released: Void = server.onLoop { _, _ in
+            held.continuation.finish()
+            gate.wait()
+        }
+        for await _ in held.stream {}
+        clients[1].send(line)
+        try? await Task.sleep(for: .milliseconds(100))
+        #expect(clients[1].isSilent)
+        gate.signal()
+        try await released
+        #expect(clients[1].reply() == "OK")
+        await server.stop()
+    }
+
     @Test("CLIENT LIST, KILL, PAUSE, CONFIG, INFO and MONITOR reach the connections of all shards")
     func together() async throws {
         var settings = RESPSettings()
@@ -20,19 +45,14 @@ struct ShardTests {
         #expect(field(clients[1]("INFO clients"), "connected_clients") == "4")
 
         #expect(clients[2]("MONITOR") == "OK")
-        // INFO asks every shard, behind what they were told before: from here on they know.
-        _ = clients[0]("INFO")
         #expect(clients[3]("ECHO seen") == "seen")
-        // INFO itself may have been shown too.
-        #expect((0..<3).contains { _ in clients[2].reply().contains("\"seen\"") })
+        #expect(clients[2].reply().contains("\"seen\""))
 
         #expect(clients[0]("CONFIG SET slowlog-log-slower-than 0") == "OK")
-        _ = clients[0]("INFO")
         #expect(clients[1]("GET nothing") == "nil")
         #expect(clients[0]("SLOWLOG GET").contains("[GET nothing]"))
 
         #expect(clients[0]("CLIENT PAUSE 60000 WRITE") == "OK")
-        _ = clients[0]("INFO")
         clients[1].send("SET a 1")
         while field(clients[0]("INFO clients"), "blocked_clients") != "1" {}
         #expect(clients[1].isSilent)
