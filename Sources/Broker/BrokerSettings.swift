@@ -231,6 +231,12 @@ package struct BrokerSettings: Sendable {
         case serveBeforeNoop
         /// Followers vote although the owner still has its lease.
         case breakPromise
+        /// Reads see expiries that the log has not reached.
+        case readAheadOfLog
+        /// Commands on keys keep the time of their arrival while they wait.
+        case stampOnArrival
+        /// A node is ready while it replays its logs.
+        case ignoreReplay
     }
 
     package init(

@@ -174,7 +174,7 @@ final class KeyOwner: Owner {
 
     override func finish(_ entry: inout [UInt8]) -> [UInt8]? {
         guard isServing else { return nil }
-        KeyBatchWriter.setTime(timeOfEntry(), of: &entry)
+        if context.settings.planted != .stampOnArrival { KeyBatchWriter.setTime(timeOfEntry(), of: &entry) }
         let limit = context.settings.slowElements
         let (length, effort) = withKeys { [entry] in $0.firstPart(ofEntry: entry, limit: limit) }
         estimate = (nil, effort)
@@ -592,6 +592,7 @@ final class KeyOwner: Owner {
     /// Returns the time at which the read runs, or nil if it has to wait for the log.
     func admit(_ read: Read) -> Timestamp? {
         let (time, deadline) = (time, now + context.settings.requestTimeout)
+        if context.settings.planted == .readAheadOfLog { return time }
         if let time = withKeys({ readClock.admit(read, at: time, until: deadline, &$0) }) { return time }
         advanceLogTime()
         return nil

@@ -48,7 +48,7 @@ package struct Readiness {
             hasStarted || context.now - since >= Readiness.patience
             || context.relays.all.allSatisfy { $0.owner != nil }
         verdict = hasStarted ? .ready : .starting
-        if !hasReplayed { judgeReplay(context) }
+        if !hasReplayed, context.settings.planted != .ignoreReplay { judgeReplay(context) }
     }
 
     private mutating func judgeReplay(_ context: ShardContext) {

@@ -29,7 +29,7 @@ extension Simulation {
         let newest = BrokerSettings.supportedFeatureLevel
         guard !options.changesLog, !options.turnsBack, !options.restoresMajority else { return newest }
         // What later levels assert would end the process before the checker finds a planted bug.
-        guard options.planted == nil else { return 1 }
+        guard options.planted == nil else { return options.hasLocks ? newest : 1 }
         var chance = Xoshiro256(seed: SplitMix64.mix(~seed))
         return chance.chance(1, in: 4) ? UInt16(chance.pick(1...Int(newest) - 1)) : newest
     }

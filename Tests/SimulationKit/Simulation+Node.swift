@@ -163,6 +163,9 @@ extension Simulation {
     private func plant(into settings: inout BrokerSettings) {
         switch options.planted {
         case .forgetProducers: settings.planted = .forgetProducers
+        case .readAheadOfLog: settings.planted = .readAheadOfLog
+        case .stampOnArrival: settings.planted = .stampOnArrival
+        case .ignoreReplay: settings.planted = .ignoreReplay
         case .serveBeforeNoop: settings.planted = .serveBeforeNoop
         case .countOldTerm:
             settings.dataRaft.countsOldTerms = true

@@ -16,6 +16,12 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case trustOldDisk
     /// A node on a copy of its data directory takes part at once.
     case trustCopy
+    /// Reads see expiries that the log has not reached.
+    case readAheadOfLog
+    /// Commands on keys keep the time of their arrival while they wait.
+    case stampOnArrival
+    /// A node is ready while it replays its logs.
+    case ignoreReplay
 }
 
 /// What kind of run a seed is used for.
@@ -59,7 +65,7 @@ package struct SimulationOptions: Sendable {
         hasLocks: Bool = false,
         isTraced: Bool = false
     ) {
-        self.hasLocks = hasLocks
+        self.hasLocks = hasLocks || [.readAheadOfLog, .stampOnArrival, .ignoreReplay].contains(planted)
         self.hasPresence = hasPresence
         self.hasSchedule = hasSchedule
         self.hasTables = hasTables

@@ -78,7 +78,7 @@ struct Swarm {
             Swarm.add([.leaderChurn, .kill, .slowLink, .pause], to: &faults)
             Swarm.add([.readHead], to: &operations)
         case .ignoreDamage: Swarm.add([.bitFlip, .kill], to: &faults)
-        case .trustOldDisk, .trustCopy, nil: break
+        case .trustOldDisk, .trustCopy, .readAheadOfLog, .stampOnArrival, .ignoreReplay, nil: break
         }
         // No node may leave between an image and its use.
         if options.turnsBack {
