@@ -192,7 +192,7 @@ import Testing
         var state = try state()
         var endings = RoomEndings()
         let (room, audience) = (RoomName("short:a"), Audience())
-        let commands = endings.next(&state, audience, isPressing: true, time: 100_000, at: .zero, settings)
+        let (commands, _) = endings.next(&state, audience, isPressing: true, time: 100_000, at: .zero, settings)
         #expect(commands.map(\.ending) == [[room]])
         #expect(!state.isVacant(room))
         let mayRegister = endings.mayRegister(room, state, audience, settings)
@@ -211,7 +211,7 @@ import Testing
             endings.mayRegister(RoomName(room), state, audience, settings)
         }
         let mayRegisterBefore = mayRegister("b")
-        let commands = endings.next(&state, audience, isPressing: true, time: 100_000, at: .zero, settings)
+        let (commands, _) = endings.next(&state, audience, isPressing: true, time: 100_000, at: .zero, settings)
         #expect(commands.map(\.told) == [[RoomName("b")]])
         let mayRegisterMeanwhile = mayRegister("c")
         endings.ended()
