@@ -120,7 +120,7 @@ final class BackupDirectory {
         }
         if chain[0].header.since != nil {
             Output.error(
-                "vencejo: warning: a restore will need the backup before \(chain[0].name), which was not found beside it"
+                "vencejo: warning: a restore will need the backup before \(chain[0].name), which is not beside it"
             )
         }
         return backup

@@ -124,7 +124,7 @@ struct RoomRestore: Sendable {
             try await publish(selected.offsets, overdue, behind: head.top)
             guard selected.excess == 0 else {
                 throw RoomRefusal(
-                    description: "they would push newer messages out: raise its retention_count or retention_bytes"
+                    description: "they would push newer messages out: raise the count or bytes of its retention"
                 )
             }
         } catch let refusal as RoomRefusal {

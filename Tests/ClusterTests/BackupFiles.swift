@@ -65,6 +65,7 @@ extension ProcessCluster {
     {
         var options = redisClients(sections: sections)
         (options.nodes, options.partitions) = (1, 2)
+        options.environment = ["VENCEJO_AUTH_API_KEY": "backend"]
         try await run(options) { try await body($0, try await $0.startForBackups()) }
     }
 

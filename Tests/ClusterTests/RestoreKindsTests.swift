@@ -26,14 +26,19 @@ extension RealProcesses {
             anonymous_publish = true
             [[namespace]]
             prefix = "brief"
-            retention_time = "1s"
+            retention = { time = "1s" }
             """
 
         @discardableResult
         private func call(_ cluster: ProcessCluster, _ method: String, _ room: String, _ more: String = "") async throws
             -> String
         {
-            let text = try await cluster.post(0, "/api/" + method, #"{"channel":"\#(room)"\#(more)}"#).text
+            let text = try await cluster.post(
+                0,
+                "/api/" + method,
+                #"{"channel":"\#(room)"\#(more)}"#,
+                headers: [("X-API-Key", "backend")]
+            ).text
             #expect(text.contains("result"), "\(method): \(text)")
             return text
         }

@@ -111,7 +111,9 @@ extension RealProcesses {
             .timeLimit(.minutes(5))
         )
         func beside() async throws {
-            try await ProcessCluster.run(redisClients(keyPartitions: 2)) { cluster in
+            var options = redisClients(keyPartitions: 2)
+            options.environment = ["VENCEJO_AUTH_API_KEY": "backend"]
+            try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
                 let redis = try await RedisSocket.connect(cluster.nodes[0].resp)
                 for number in 0..<200 { try await redis.call("SET", "cart:\(number)", "\(number)", "EX", "5000") }
@@ -165,7 +167,12 @@ extension RealProcesses {
 
                 let rooms = ["restore", file, "--rooms", "kept:*", "--work", work]
                 #expect(try await Self.run(cluster, rooms).text.contains("0 messages are back in 1 rooms, 20 were"))
-                _ = try await cluster.post(0, "/api/history_remove", #"{"channel":"kept:orders"}"#)
+                _ = try await cluster.post(
+                    0,
+                    "/api/history_remove",
+                    #"{"channel":"kept:orders"}"#,
+                    headers: [("X-API-Key", "backend")]
+                )
                 let published = try await Self.run(cluster, rooms)
                 #expect(published.exit == .code(0) && published.text.contains("20 messages are back in 1 rooms"))
                 let again = try await Self.run(cluster, rooms)
