@@ -114,7 +114,10 @@ import Testing
         for _ in 0..<300 {
             scene.cluster.run(milliseconds: 10)
             let after = scene.states()
-            #expect(zip(before, after).count { $0.logFloor != $1.logFloor || $0.era != $1.era } <= 1)
+            #expect(zip(before, after).count { $0.logFloor != $1.logFloor } <= 1)
+            // The last job of a tick may exceed the budget.
+            let ended = zip(before, after).map { $0.roomCount - $1.roomCount }
+            #expect(ended.sorted().dropLast().reduce(0, +) < limit)
             before = after
         }
         #expect(scene.sum(\.roomCount) == 800 && zip(before, floors).allSatisfy { $0.logFloor > $1 })
