@@ -20,8 +20,9 @@ import Testing
         """
 
     private func load(_ text: String, denies: Bool = false) throws -> ClusterConfiguration {
-        var environment = ["VENCEJO_AUTH_ORIGINS": "https://example.org"]
-        if denies { environment["VENCEJO_AUTH_DEFAULT_ACCESS"] = "deny" }
+        var environment = [
+            "VENCEJO_AUTH_ORIGINS": "https://example.org", "VENCEJO_AUTH_DEFAULT_ACCESS": denies ? "deny" : "allow",
+        ]
         for name in ["CLUSTER_SECRET", "AUTH_TOKEN_SECRET", "AUTH_API_KEY", "RESP_PASSWORD", "ADMIN_PASSWORD"] {
             environment["VENCEJO_" + name] = "0123456789abcdef"
         }
