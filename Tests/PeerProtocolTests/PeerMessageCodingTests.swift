@@ -115,8 +115,8 @@ import Testing
         var bytes = frame(.fetch(fetch))
         let flags = 4 + 1 + 1 + 1 + 2
         #expect(bytes[flags] == 1)
-        bytes[flags] = 5
-        #expect(throws: DecodeError.unknown(field: "fetch flags", value: 5)) { try PeerMessage(decoding: bytes[4...]) }
+        bytes[flags] = 9
+        #expect(throws: DecodeError.unknown(field: "fetch flags", value: 9)) { try PeerMessage(decoding: bytes[4...]) }
     }
 
     @Test("every prefix of a message is refused, never misread")
