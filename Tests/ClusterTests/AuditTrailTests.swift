@@ -45,6 +45,7 @@ extension RealProcesses {
         @Test("each flush, administrative command, reload and use of an audited key is recorded once, without values")
         func commands() async throws {
             try await run("[admin]\naudit_keys = ['card:']") { cluster in
+                #expect(try await eventually(within: 60) { try await cluster.status(0).featureLevel ?? 0 >= 4 })
                 let client = try await RedisSocket.connect(cluster.nodes[0].resp)
                 #expect(try await eventually(within: 60) { try await client.call("EVAL", "return 1", "0").number == 1 })
                 let commands = [
@@ -112,7 +113,8 @@ extension RealProcesses {
                 }
                 #expect(count("anonymousPublish") == 20 && count("addressRate") > 0 && count("slow") == 1)
                 #expect(count("limit") > 0 && count("limit") == clients.count { $0.status == 429 })
-                #expect(count("credentials", via: "redis") == 1 && count("credentials", via: "admin") == 1)
+                #expect(count("credentials", via: "redis") == 1)
+                #expect(all.count { $0.via == "admin" && $0.what == "127.0.0.1: /clients" } == 1)
                 #expect(try lines(cluster).isEmpty)
             }
         }

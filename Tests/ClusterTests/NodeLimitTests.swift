@@ -135,8 +135,8 @@ extension RealProcesses {
                 try cluster.start(0, arguments: arguments, program: "/bin/sh")
                 try await cluster.awaitReady()
                 // Each command is logged with its path.
-                let path = "/undrain?" + String(repeating: "x", count: 4000)
-                for _ in 0..<300 { _ = try await cluster.admin(0).send("POST", path, json: [], timeout: .seconds(30)) }
+                let path = "/undrain?" + String(repeating: "x", count: 15_000)
+                for _ in 0..<80 { _ = try await cluster.admin(0).send("POST", path, json: [], timeout: .seconds(30)) }
                 #expect(try await cluster.total(of: "log_lines_dropped_total") > 0)
                 #expect(try PlainSocket.connect(cluster.nodes[0].gateway, "/ws").status == 101)
                 #expect(await cluster.stop(0) == .code(0))
