@@ -1,4 +1,5 @@
 import BackupFormat
+import Effort
 import Foundation
 import Glibc
 import Node
@@ -72,7 +73,7 @@ extension RealProcesses {
 
         @Test(
             "a moment between two backups is restored after its messages were dropped, unless no log is held",
-            arguments: [true, false]
+            arguments: Effort.of([true], thorough: [true, false])
         )
         func between(isHeld: Bool) async throws {
             let log = "snapshot_every_entries = 32\nretention_count = 5\n" + (isHeld ? "" : "backup_hold_size = 0")

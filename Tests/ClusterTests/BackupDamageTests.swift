@@ -27,7 +27,7 @@ extension RealProcesses {
                 var random = Xoshiro256(seed: seed)
                 var taken: [(files: [String], count: Int)] = []
                 try await cluster.succeed(["backup", "--to", folder])
-                for round in 1...Effort.of(3, thorough: 12) {
+                for round in 1...Effort.of(2, thorough: 12) {
                     try await Self.write(round, cluster)
                     // It puts the new entries into segments, where they can be damaged.
                     _ = try await cluster.command(["backup", "--to", "\(cluster.directory)/\(round).backup"])
@@ -111,26 +111,26 @@ extension RealProcesses {
             try await ProcessCluster.run(options) { cluster in
                 let folder = try await cluster.startForBackups()
                 try await Self.write(1, cluster)
-                try await cluster.succeed(["backup", "--to", cluster.directory + "/first.backup"])
-                var flipped: Set<String> = []
-                // Only nodes that a backup was taken from have segments.
-                func damage() throws {
-                    for file in cluster.nodes.flatMap({ BackupFiles.list($0.data + "/groups", ".seg") })
-                    where file.contains("/groups/1.") && flipped.insert(file).inserted {
-                        try BackupFiles.flip(bit: 100 * 8, in: file)
-                    }
+                func damage(_ index: Int) async throws {
+                    // A checkpoint puts the log into segments.
+                    let admin = cluster.admin(index)
+                    try #require(
+                        try await eventually(within: 30) { (try? await admin.post("/backup/open?id=1")) != nil }
+                    )
+                    try await admin.post("/backup/close?id=1")
+                    let files = BackupFiles.list(cluster.nodes[index].data + "/groups", ".seg")
+                    try BackupFiles.flip(bit: 100 * 8, in: try #require(files.first { $0.contains("/groups/1.") }))
                 }
-                try damage()
-                try await cluster.succeed(["backup", "--to", folder + "/a.backup"])
-                try await cluster.succeed(["backup", "--to-command", "cat >> \(folder)/b.backup"])
+                // Backups prefer the node that the command reaches directly.
+                let throughFirst = try cluster.withoutAdminPorts(except: 0)
+                try await damage(0)
+                for target in [["--to", folder + "/a.backup"], ["--to-command", "cat >> \(folder)/b.backup"]] {
+                    let made = try await cluster.command(["backup"] + target, throughFirst)
+                    #expect(made.exit == .code(0) && made.text.contains("damaged at byte"), "\(made)")
+                }
+                for index in 1...2 { try await damage(index) }
+                try await cluster.fail(["backup", "--to", folder], saying: "no node can supply p0")
                 try await cluster.succeed(["backup", "check", folder])
-                let hasFailed = try await eventually(within: 120) {
-                    try damage()
-                    let made = try await cluster.command(["backup", "--to", folder])
-                    return made.exit == .code(1) && made.text.contains("no node can supply p0")
-                        && made.text.contains("damaged at byte")
-                }
-                #expect(hasFailed)
                 for index in cluster.nodes.indices { await cluster.kill(index) }
                 try await cluster.restoreFirstNode([folder + "/a.backup"])
                 #expect(try await Chain.numbers(cluster, 0) == Array(1...Self.perRound))

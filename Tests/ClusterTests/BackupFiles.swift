@@ -100,9 +100,9 @@ extension ProcessCluster {
     }
 
     /// The environment of a command whose configuration names no admin ports.
-    func withoutAdminPorts() throws -> [String: String] {
+    func withoutAdminPorts(except open: Int? = nil) throws -> [String: String] {
         var closed = nodes
-        for index in closed.indices { closed[index].admin = 0 }
+        for index in closed.indices where index != open { closed[index].admin = 0 }
         let path = directory + "/remote.toml"
         try toml(nodes: closed).write(toFile: path, atomically: true, encoding: .utf8)
         return ["VENCEJO_CONFIG": path]

@@ -132,7 +132,7 @@ extension RealProcesses {
                 row.key = [0x6b]
                 let contents: [RoomName: [MessageBody]] = [
                     RoomName("slow"): Array(repeating: tagged, count: 250), RoomName("#ann"): [binary, tagged],
-                    RoomName([0xff, 0x20, 0]): [tagged], RoomName([1, 0x61]): [binary], RoomName("board"): [row],
+                    RoomName([0xff, 0x20, 0]): [tagged], RoomName("a\nb"): [binary], RoomName("board"): [row],
                 ]
                 for (room, messages) in contents {
                     let commands = messages.map {

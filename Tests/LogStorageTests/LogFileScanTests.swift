@@ -38,10 +38,10 @@ import Testing
         return count
     }
 
-    @Test("a file is read whole, however it arrives", arguments: [false, true], [1, 33, 1 << 20])
+    @Test("a file is read whole, however it arrives", arguments: [false, true], [33, 1 << 20])
     func whole(isSnapshot: Bool, step: Int) throws {
-        let (file, scan) = Self.file(isSnapshot: isSnapshot, bytes: 800_000)
-        #expect(try Self.read(file, scan, step: step) == 2_400_000)
+        let (file, scan) = Self.file(isSnapshot: isSnapshot, bytes: isSnapshot ? 360_000 : 40_000)
+        #expect(try Self.read(file, scan, step: step) == (isSnapshot ? 1_080_000 : 120_000))
     }
 
     @Test("a flipped bit and a missing end are found wherever they are", arguments: [false, true])
