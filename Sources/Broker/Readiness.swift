@@ -25,6 +25,8 @@ package struct Readiness {
     /// The last judgement found all owners known, and no replica replaying.
     private var wasCurrent = false
     private var isInTouchSince: Instant?
+    /// The feature level, and when this node saw it rise. Nil if it has not risen since the start.
+    private var risen: (level: UInt16, at: Instant)?
 
     /// After this time in touch with a majority, a partition without an owner is not this node's problem.
     private static let patience = Interval.seconds(30)
@@ -42,13 +44,22 @@ package struct Readiness {
             verdict = .stuck
             return
         }
+        let level = context.control.featureLevel
+        if level > risen?.level ?? context.settings.agreedFeatureLevel { risen = (level, context.now) }
         let since = isInTouchSince ?? context.now
         isInTouchSince = since
         hasStarted =
             hasStarted || context.now - since >= Readiness.patience
-            || context.relays.all.allSatisfy { $0.owner != nil }
+            || !isLevelRising(context) && context.relays.all.allSatisfy { $0.owner != nil }
         verdict = hasStarted ? .ready : .starting
         if !hasReplayed, context.settings.planted != .ignoreReplay { judgeReplay(context) }
+    }
+
+    /// A new cluster raises its feature level step by step, and its first clients should not get an older behaviour.
+    private func isLevelRising(_ context: ShardContext) -> Bool {
+        let settings = context.settings
+        guard let risen, risen.level < min(settings.featureLevel, settings.highestFeatureLevel) else { return false }
+        return context.now - risen.at < settings.controlInterval * 5
     }
 
     private mutating func judgeReplay(_ context: ShardContext) {

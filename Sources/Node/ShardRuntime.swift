@@ -48,6 +48,7 @@ final class ShardRuntime: @unchecked Sendable {
     let operatorRequests = OperatorRequests()
     private let node: NodeRuntime
     private var nextOwnership = Instant.zero
+    private var nextIdleTick = Instant.zero
     private var control = ControlRequests()
     private var forwarders: ShardForwarders?
     /// Frees large values.
@@ -110,6 +111,10 @@ final class ShardRuntime: @unchecked Sendable {
         shard.atEndOfTurn(.step) { [self] in step() }
         shard.startTicking()
         shard.atEveryTick { [self] now, _ in
+            // A large machine has more shards than partitions. Without clients either, such a shard has little to do.
+            let isIdle = shard.index >= broker.settings.allPartitions && broker.hub.sessionCount == 0
+            guard !isIdle || now >= nextIdleTick else { return }
+            nextIdleTick = now + Interval(nanoseconds: min(broker.settings.keepalive.nanoseconds / 2, 50_000_000))
             broker.advance(now: now, wall: WallClock.ofMachine())
             broker.tick()
             if shard.index == 0, let lead = broker.timeLead { WallClock.follow(lead: lead) }

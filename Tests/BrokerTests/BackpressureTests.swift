@@ -151,6 +151,18 @@ import Testing
         #expect(second.isFull)
     }
 
+    @Test("no two shards of a node give a blocked command the same ticket")
+    func tickets() throws {
+        var settings = cluster.broker(1).settings
+        settings.hub.map = PartitionMap(partitions: 1, shards: 256)
+        let tickets = try [0, 64, 128, 255].flatMap { shard in
+            settings.hub.shard = shard
+            let broker = try Broker(settings: settings, restored: [], now: .zero, wall: 0)
+            return (0..<5).map { _ in broker.nextTicket() }
+        }
+        #expect(Set(tickets).count == tickets.count)
+    }
+
     @Test("a set of shards holds each of 256")
     func shardSet() {
         var set = ShardSet()

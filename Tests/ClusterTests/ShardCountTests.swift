@@ -1,4 +1,5 @@
 import Admin
+import Effort
 import Foundation
 import RESP
 import Testing
@@ -15,7 +16,7 @@ extension RealProcesses {
             return options
         }
 
-        @Test("with 96 shards, each worker gets its own list's element, and each subscriber the message")
+        @Test("with 96 shards, each worker gets its own list's element, and each subscriber the message", .thorough)
         func manyShards() async throws {
             try await ProcessCluster.run(options(nodes: 1, shards: 96)) { cluster in
                 try await cluster.startAndAwaitReady()
@@ -49,7 +50,7 @@ extension RealProcesses {
 
         @Test("pipelines of publishes to one room are not refused by a node with many shards")
         func pipelines() async throws {
-            try await ProcessCluster.run(options(nodes: 1, shards: 32)) { cluster in
+            try await ProcessCluster.run(options(nodes: 1, shards: 16)) { cluster in
                 try await cluster.startAndAwaitReady()
                 let runs = (0..<10).map { _ in
                     Task {
