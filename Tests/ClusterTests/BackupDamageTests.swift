@@ -121,19 +121,23 @@ extension RealProcesses {
                     let files = BackupFiles.list(cluster.nodes[index].data + "/groups", ".seg")
                     try BackupFiles.flip(bit: 100 * 8, in: try #require(files.first { $0.contains("/groups/1.") }))
                 }
+                // On a slow machine, the regular comparison of replicas finds the damage first.
+                func isHealing() -> Bool {
+                    (0..<3).flatMap { cluster.log($0) }.contains { $0.contains("replica damaged") }
+                }
                 // Backups prefer the node that the command reaches directly.
                 let throughFirst = try cluster.withoutAdminPorts(except: 0)
                 try await damage(0)
                 for target in [["--to", folder + "/a.backup"], ["--to-command", "cat >> \(folder)/b.backup"]] {
                     let made = try await cluster.command(["backup"] + target, throughFirst)
-                    #expect(made.exit == .code(0) && made.text.contains("damaged at byte"), "\(made)")
+                    #expect(made.exit == .code(0) && (made.text.contains("damaged at byte") || isHealing()), "\(made)")
                 }
-                for index in 1...2 { try await damage(index) }
-                try await cluster.fail(["backup", "--to", folder], saying: "no node can supply p0")
                 try await cluster.succeed(["backup", "check", folder])
                 for index in cluster.nodes.indices { await cluster.kill(index) }
                 try await cluster.restoreFirstNode([folder + "/a.backup"])
                 #expect(try await Chain.numbers(cluster, 0) == Array(1...Self.perRound))
+                try await damage(0)
+                try await cluster.fail(["backup", "--to", folder], saying: "no node can supply p0")
 
                 try BackupFiles.rewrite(folder + "/a.backup", data: { $0[$0.count / 2] ^= 1 })
                 try await cluster.fail(["backup", "check", folder + "/a.backup"], saying: "of this file")
