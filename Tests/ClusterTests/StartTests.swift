@@ -111,7 +111,7 @@ extension RealProcesses {
         {
             let node = Task { try await run(configuration) }
             try await cluster.awaitReady()
-            #expect(try loops() == 1)
+            #expect(try loops() == configuration.threads(for: configuration.nodes[0], cores: 1))
             node.cancel()
             try await node.value
             try await expectNoLoops()
