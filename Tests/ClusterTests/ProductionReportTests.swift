@@ -20,9 +20,8 @@ import Testing
         """
 
     private func load(_ text: String, denies: Bool = false) throws -> ClusterConfiguration {
-        var environment = [
-            "VENCEJO_AUTH_ORIGINS": "https://example.org", "VENCEJO_AUTH_DEFAULT_ACCESS": denies ? "deny" : "allow",
-        ]
+        var environment = ["VENCEJO_AUTH_ORIGINS": "https://example.org"]
+        let text = denies ? "auth.default_access = 'deny'\n" + text : text
         for name in ["CLUSTER_SECRET", "AUTH_TOKEN_SECRET", "AUTH_API_KEY", "RESP_PASSWORD", "ADMIN_PASSWORD"] {
             environment["VENCEJO_" + name] = "0123456789abcdef"
         }
