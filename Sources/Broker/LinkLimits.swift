@@ -42,7 +42,8 @@ package struct LinkLimits: Sendable {
             // Older relays would not notice the loss before the room's next message.
             return featureLevel >= 4 ? .replace(.publications(partition, room, epoch: epoch, [])) : .send
         case .fetched(var reply) where bytes >= smallPayload:
-            (reply.status, reply.publications) = (.busy, [])
+            // Relays of all versions repeat the read after this status. They would pass `.busy` on to the client.
+            (reply.status, reply.publications) = (.notOwner(nil), [])
             return .replace(.fetched(reply))
         case .keyReadReply(var reply) where bytes >= smallPayload && featureLevel >= 4:
             reply.status = .busy
@@ -54,7 +55,7 @@ package struct LinkLimits: Sendable {
 }
 
 extension PeerMessage {
-    /// The bytes of clients' data in the message.
+    /// The bytes of clients' data in the message that count against `LinkLimits`.
     var payloadBytes: Int {
         func size(_ publications: [Publication]) -> Int { publications.reduce(0) { $0 + $1.body.count } }
         switch self {
@@ -64,7 +65,8 @@ extension PeerMessage {
         case .publish(let stream): return stream.commands.reduce(0) { $0 + $1.count }
         case .announce(_, _, let body), .announceCounted(_, _, _, let body): return body.count
         case .publications(_, _, _, let publications): return size(publications)
-        case .fetched(let reply): return size(reply.publications)
+        // The bulk lane has its own limit, and takes no room from live messages.
+        case .fetched(let reply): return lane() == .bulk ? 0 : size(reply.publications)
         case .channelReply(_, _, .table(let page)): return size(page.publications)
         case .channelReply(_, _, .scheduled(let page)): return page.messages.reduce(0) { $0 + $1.body.count }
         case .keyRead(let read): return read.unit.count

@@ -79,6 +79,21 @@ import Testing
         #expect(cluster.log(other, group).count == cluster.log(owner, group).count)
     }
 
+    @Test("a full link delays a short page of history, leaves a long one to the bulk lane, and fails neither")
+    func historyWaits() throws {
+        let client = MiniClient(cluster, on: other)
+        for _ in 1...3 { client.publish("a", text) }
+        run(100, client)
+        let link = fillLink(from: owner, to: other)
+        let (short, long) = (client.history("a", limit: 1), client.history("a", limit: 3))
+        run(100, client)
+        #expect(Array(client.histories.keys) == [long])
+        link.value = 0
+        run(100, client)
+        #expect(try client.histories[short]?.get().publications.count == 1)
+        #expect(try client.histories[long]?.get().publications.count == 3)
+    }
+
     @Test("a full backlog refuses publishes, and takes the node out of service only when nobody answers it")
     func fullBacklog() {
         let (publisher, broker) = (MiniClient(cluster, on: other), cluster.broker(other))
