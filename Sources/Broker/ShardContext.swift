@@ -82,6 +82,8 @@ final class ShardContext {
         self.wall = wall
         hub = Hub(settings: settings.hub, now: now)
         hub.backlog = Backlog(limit: Backlog.Amount(commands: settings.pendingPublishes, bytes: settings.pendingBytes))
+        // A publish that is retried before the first tick needs its author, or its idempotency key is not found.
+        hub.hasFeatureLevel4 = settings.agreedFeatureLevel >= 4
         random = Xoshiro256(seed: settings.seed)
         busyNames = BusyNames(seed: ~settings.seed)
         // Older members do not understand such votes.

@@ -1,3 +1,4 @@
+import Hubs
 import OwnThread
 import Placement
 import Primitives
@@ -10,6 +11,14 @@ import Testing
 @Suite(.ownThread(nice: 5)) struct FeatureLevelTests {
     private func levels(_ cluster: MiniCluster, _ numbers: [Int]) -> [UInt16] {
         numbers.map { cluster.broker($0).control.featureLevel }
+    }
+
+    @Test("a restarted node names the authors of publishes before its first tick", arguments: [UInt16(3), 4])
+    func authorsAtStart(level: UInt16) throws {
+        var settings = try MiniCluster(partitions: 1).broker(1).settings
+        settings.agreedFeatureLevel = level
+        let broker = try Broker(settings: settings, restored: [], now: .zero, wall: 0)
+        #expect(broker.hub.hasFeatureLevel4 == (level == 4))
     }
 
     @Test("a feature level only goes up; a snapshot of before levels is of level 1")
