@@ -59,7 +59,13 @@ struct BackupNodes: Sendable {
     func cut() async throws -> ClusterCut {
         var reasons: [String] = []
         for door in cluster.doors where door.report.clusterID == clusterID {
-            let response = try await request("cut", to: door.name)
+            let response: HTTPExchange.Response
+            do {
+                response = try await request("cut", to: door.name)
+            } catch {
+                reasons.append("\(door.name): \(AdminClient.explain(error))")
+                continue
+            }
             if response.status == 200 { return try ClusterCut(decoding: response.body) }
             reasons.append("\(door.name): \(BackupNodes.reason(response))")
             // Another node would say the same.

@@ -22,7 +22,7 @@ struct BackupRun {
     private let interruption: BackupInterruption
     private let kind: LogHold.Kind
     private var last: VerifiedBackup?
-    private var verifiesFirst: Bool
+    private let isStream: Bool
     private var damaged: Set<BackupPlan.Copy> = []
     /// Why nodes and copies were passed over.
     private var faults: [String] = []
@@ -37,7 +37,7 @@ struct BackupRun {
         last: VerifiedBackup?,
         isStream: Bool
     ) {
-        (self.nodes, self.interruption, self.kind, self.last, verifiesFirst) = (
+        (self.nodes, self.interruption, self.kind, self.last, self.isStream) = (
             nodes, interruption, kind, last, isStream
         )
     }
@@ -66,10 +66,9 @@ struct BackupRun {
                     let seconds = (MonotonicClock.now() - began).seconds
                     return Outcome(header: header, files: files, bytes: plan.bytes, seconds: seconds)
                 }
-            } catch let bad as BackupNodes.BadCopy where !verifiesFirst {
+            } catch let bad as BackupNodes.BadCopy where !isStream {
                 await interruption.awaitExit()
                 passOver(bad)
-                verifiesFirst = true
             } catch {
                 await nodes.close(id)
                 throw error
@@ -122,7 +121,7 @@ struct BackupRun {
                     self.last = nil
                     continue
                 }
-                for part in plan.parts where verifiesFirst {
+                for part in plan.parts where isStream || !damaged.isEmpty {
                     for file in part.content.files where intact.insert(part.copy(of: file)).inserted {
                         try await nodes.read(file, of: part, id)
                     }
