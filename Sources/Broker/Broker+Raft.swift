@@ -11,7 +11,7 @@ extension Broker {
     func pump(_ replica: Replica) {
         replica.raft.advance(to: now)
         if replica.raft.role == .leader, let owner = replica.owner {
-            replica.raft.throttle(context.congestedPeers)
+            replica.raft.throttle(context.congestedPeers(of: replica))
             owner.propose()
         }
         if replica.raft.postponeApplying(ofAtLeast: settings.longApplyBytes) { postponedReplicas.append(replica) }

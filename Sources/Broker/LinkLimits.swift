@@ -15,6 +15,8 @@ package struct LinkLimits: Sendable {
     package var replies: Int
     /// Above this, messages of rooms are not sent. Relays read those of stored rooms from the log later.
     package var publications: Int
+    /// Up to this, a partition with nothing in flight may always send, so that a flood of messages cannot stop writes.
+    package var reserve: Int
     /// Smaller payloads are not counted before they reach the link.
     package var smallPayload = 1024
 
@@ -24,6 +26,7 @@ package struct LinkLimits: Sendable {
         entries = capacity / 32
         replies = capacity / 8
         publications = capacity / 2
+        reserve = capacity / 8 * 5
     }
 
     enum Verdict {

@@ -203,7 +203,7 @@ class Relay {
         let bytes = stalledAt == nil ? context.settings.publishWindowBytes : context.settings.batchBytes
         let window = Backlog.Amount(commands: context.settings.publishWindow, bytes: bytes)
         while hasUnsent, let owner {
-            guard !isLinkFull else { return context.waitForLink(self) }
+            guard !isLinkFull else { return trickle(to: owner) }
             let commands = stream.next(for: partition, window: window)
             if let commands { context.send(.publish(commands), to: owner) }
             guard let message = held.popFirst() else { if commands == nil { return } else { continue } }
@@ -211,6 +211,16 @@ class Relay {
             charge()
             context.send(message, to: owner)
         }
+    }
+
+    /// Keeps a few commands in flight on a link that others fill, and lets the rest wait.
+    private final func trickle(to owner: NodeID) {
+        context.waitForLink(self)
+        let window = Backlog.Amount(commands: context.settings.publishWindow, bytes: PeerMessage.bulkBytes)
+        guard stalledAt == nil, context.bytesWaiting(for: owner) <= context.settings.link.reserve,
+            let commands = stream.next(for: partition, window: window)
+        else { return }
+        context.send(.publish(commands), to: owner)
     }
 
     /// Sends the owner a message that is never repeated, as soon as the link has room for it.

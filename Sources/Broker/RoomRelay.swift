@@ -435,15 +435,27 @@ final class RoomRelay: Relay {
 
     /// Repeats requests that may have been lost with the owner's former term, or on the link.
     private func askAgain() {
+        var hasTimedOut = false
+        defer { if hasTimedOut { dropUnwantedMessages() } }
         for token in requests.tokens
         where requests.isStale(token, after: context.settings.resendAfter, at: now) {
             switch requests[token] {
             case .registration(let request)?:
                 requests.remove(token)
                 if rooms[request.room]?.state == .registering(token) { want(request.room) }
-            case .announce?: fail(token, .timeout)
+            case .announce?:
+                fail(token, .timeout)
+                hasTimedOut = true
             default: requests.noteUnsent(token)
             }
+        }
+    }
+
+    /// Clients that reconnect after a timeout would otherwise pile up messages in front of a full link.
+    private func dropUnwantedMessages() {
+        for message in takeHeld() {
+            if case .announceCounted(_, let token, _, _) = message, requests[token] == nil { continue }
+            sendOnce(message)
         }
     }
 

@@ -146,8 +146,14 @@ final class ShardContext {
     /// The bytes that all shards have sent to the node, and that the network has not taken yet.
     func bytesWaiting(for node: NodeID) -> Int { link(to: node)?.value ?? 0 }
 
-    /// The nodes whose links have no room for entries.
-    var congestedPeers: [NodeID] { links.compactMap { $0.waiting.value > settings.link.entries ? $0.node : nil } }
+    /// The nodes whose links have no room for the entries of this leader.
+    func congestedPeers(of replica: Replica) -> [NodeID] {
+        links.compactMap { node, waiting in
+            let bytes = waiting.value
+            guard bytes > settings.link.entries else { return nil }
+            return bytes > settings.link.reserve || replica.raft.hasEntriesInFlight(to: node) ? node : nil
+        }
+    }
 
     func waitForLink(_ relay: Relay) {
         if !waitingRelays.contains(where: { $0 === relay }) { waitingRelays.append(relay) }

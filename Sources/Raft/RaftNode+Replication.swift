@@ -185,6 +185,10 @@ extension RaftNode {
         isReplicationDue = true
     }
 
+    package func hasEntriesInFlight(to follower: NodeID) -> Bool {
+        progressPosition(follower).map { progress[$0].inflights.count > 0 } ?? false
+    }
+
     package var isThrottled: Bool { role == .leader && !throttled.isEmpty }
 
     mutating func sendAll() {

@@ -115,6 +115,26 @@ import Testing
         #expect(!broker.hub.isBackedUp && broker.status().readiness == .ready)
     }
 
+    @Test("stored publishes go on while messages for subscribers fill all links")
+    func floodedLinks() {
+        let flood = cluster.broker(1).settings.link.publications
+        for from in 1...3 { for to in 1...3 where to != from { fillLink(from: from, to: to).value = flood } }
+        let publisher = MiniClient(cluster, on: other)
+        for _ in 1...5 { publisher.publish("a", text) }
+        run(200, publisher)
+        #expect(publisher.published.values.count { (try? $0.get()) != nil } == 5)
+    }
+
+    @Test("a publish that has timed out in front of a full link leaves the backlog")
+    func timedOut() {
+        let publisher = MiniClient(cluster, on: other)
+        _ = fillLink(from: other, to: owner)
+        let command = publisher.publishCounted("be:a", text)
+        run(3000, publisher)
+        #expect(publisher.counted[command] == .failure(.timeout))
+        #expect(cluster.broker(other).hub.backlog.total.bytes == 0)
+    }
+
     @Test("publishes of Redis clients wait rather than being refused")
     func redisClients() {
         let publisher = MiniClient(cluster, on: other)
