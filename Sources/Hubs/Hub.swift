@@ -189,7 +189,7 @@ package final class Hub {
     /// Opens a session for a client connection. Returns nil at the limit.
     package func openSession() -> SessionID? {
         // Closed connections must not keep new ones out.
-        while table.openSessions >= settings.maxSessions, budget.runNext(.departures) {}
+        if table.openSessions >= settings.maxSessions { _ = budget.runNext(.departures) }
         return table.open(limit: settings.maxSessions)
     }
 
