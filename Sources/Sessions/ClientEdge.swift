@@ -258,7 +258,11 @@ package final class ClientEdge {
         for case let session? in sessions where session.identity.isAuthenticated {
             let user = session.identity.user
             guard revocations.hasRevoked(user, since: former) else { continue }
-            if let issued = session.identity.issued, issued > postdated[user] ?? wall { postdated[user] = issued }
+            // A node that was cut off learns of a revocation late, when the user may have logged in again.
+            let connected = wall - min(wall, (now - session.connection.acceptedAt).milliseconds + 1000)
+            let issued = session.identity.issued ?? 0
+            guard issued > wall || revocations.cover(user, since: min(connected, issued)) else { continue }
+            if issued > postdated[user] ?? wall { postdated[user] = issued }
             session.close(.forceDisconnect)
         }
         finishInput()

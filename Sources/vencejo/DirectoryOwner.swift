@@ -19,12 +19,16 @@ struct DirectoryOwner {
     }
 
     /// Returns a line that tells the operator who owns the files.
-    func handOver() throws -> String {
+    func handOver() -> String {
         let top = base + (created ?? "")
         guard owner.st_uid != 0 else {
             return "The files belong to root. If the node runs as another user, first: chown -R USER: \(top)"
         }
-        try give(top, in: AT_FDCWD, path: top)
+        do {
+            try give(top, in: AT_FDCWD, path: top)
+        } catch {
+            return "Warning: \(error). Unless the node runs as root, first: chown -R \(owner.st_uid) \(top)"
+        }
         return "The files belong to user \(owner.st_uid), the owner of \(base)."
     }
 
@@ -38,7 +42,7 @@ struct DirectoryOwner {
             }
         }
         guard fchownat(parent, name, owner.st_uid, owner.st_gid, AT_SYMLINK_NOFOLLOW) == 0 else {
-            throw BackupFailure("run this as user \(owner.st_uid), because root cannot give \(path) away", errno)
+            throw BackupFailure("cannot change the owner of \(path)", errno)
         }
     }
 }

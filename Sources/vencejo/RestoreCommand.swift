@@ -105,7 +105,7 @@ struct RestoreCommand: AsyncParsableCommand {
         let restore = try NodeRestore(configuration: configuration, node: own.id, until: until.flatMap(UTCText.parse))
         do {
             let report = try read(into: restore)
-            let ownership = try owner?.handOver()
+            let ownership = owner?.handOver()
             tell(report, own, configuration, MonotonicClock.now() - began, ownership)
         } catch {
             restore.abandon()

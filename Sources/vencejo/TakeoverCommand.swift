@@ -35,7 +35,7 @@ struct TakeoverCommand: AsyncParsableCommand {
                 try DirectoryTree.make(node.dataDirectory)
                 let identity = try TakeoverFounding.found(configuration, by: node, at: WallClock.now())
                 Output.line("\(node.id) will found a cluster whose rooms stay in Redis for now.")
-                if let owner { Output.line(try owner.handOver()) }
+                if let owner { Output.line(owner.handOver()) }
                 FirstNodeOptions.tellNext(node, configuration, identity: identity)
                 Output.line("Then: vencejo takeover finish")
             } catch {

@@ -160,7 +160,8 @@ struct AuthorityTests {
         #expect(clients[0].frame() == .close(3503) && clients[1].frame() == .close(3503))
         clients.insert(try connect("new"), at: 2)
         #expect(clients[2].text()?.contains("client") == true)
-        let more = Revocations([Array("ann".utf8): 2000, Array("carl".utf8): 4000])
+        // News of another revocation from before her new login arrives late.
+        let more = Revocations([Array("ann".utf8): 2001, Array("carl".utf8): 4000])
         await node.onLoop { _, edge in _ = edge.use(more) }
         for client in clients[2...] {
             client.say(#"{"id":2,"ping":{}}"#)

@@ -218,9 +218,9 @@ struct TrackingTests {
         #expect(client("CLIENT INFO").contains(" flags=tR "))
         #expect(client("CLIENT TRACKING ON") == "OK")
         for key in ["k", "l", "m"] { _ = client("GET " + key) }
-        #expect(client("CONFIG SET tracking-table-max-keys 1") == "OK")
-        #expect(client.reply() == ">[invalidate [k]]")
-        #expect(client.reply() == ">[invalidate [l]]")
+        // The reply waits for all shards, so the pushes may come first.
+        let replies = [client("CONFIG SET tracking-table-max-keys 1"), client.reply(), client.reply()]
+        #expect(replies.filter { $0 != "OK" } == [">[invalidate [k]]", ">[invalidate [l]]"])
         #expect(client("GET n") == "nil")
         #expect(client.reply() == ">[invalidate [m]]")
         await server.stop()
