@@ -16,6 +16,27 @@ import Testing
         return redis
     }
 
+    @Test("a listing is the same with and without the fields that expire before its horizon", arguments: limits)
+    func listing(limit: Int64) {
+        var redis = session(limit)
+        let horizon = Timestamp(redis.keys.now + 5000)
+        func list(_ keys: Keyspace) -> [UInt8] {
+            var writer = ByteWriter()
+            KeyListing.forEachKey(of: keys, outliving: horizon) { $0(&writer) }
+            return writer.bytes
+        }
+        #expect(redis("HSET h a 1 b 2 c 3") == "3")
+        #expect(redis("HSET spent a 1") == "1")
+        #expect(redis("HPEXPIRE h 1000 FIELDS 1 a") == "[1]")
+        #expect(redis("HPEXPIRE spent 1000 FIELDS 1 a") == "[1]")
+        let before = list(redis.keys)
+        #expect(redis("HDEL h a") == "1")
+        #expect(redis("HDEL spent a") == "1")
+        #expect(list(redis.keys) == before)
+        #expect(redis("HSET h b 7") == "0")
+        #expect(list(redis.keys) != before)
+    }
+
     @Test("deadlines are set under conditions, told, and cleared", arguments: limits)
     func commands(limit: Int64) {
         var redis = session(limit)
