@@ -86,7 +86,8 @@ struct RoomRestore: Sendable {
             switch kind {
             case .rooms: if isKeyed { outcome.keyedRooms += 1 } else { outcome.rooms += 1 }
             // The history of a keyed room only has the latest changes, which would undo newer ones.
-            case .messages: if !isKeyed { try await restoreMessages(overdue: scheduled.filter { $0.due <= began }) }
+            case .messages where isKeyed: if table.count == 0 { try refuseMessagesWithoutKeys() }
+            case .messages: try await restoreMessages(overdue: scheduled.filter { $0.due <= began })
             case .scheduled: try await restoreScheduled(scheduled.filter { $0.due > began })
             case .tableKeys: try await restoreTable(isKeyed: isKeyed)
             // They refer to offsets, and restored messages get new ones.
@@ -129,6 +130,16 @@ struct RoomRestore: Sendable {
             }
         } catch let refusal as RoomRefusal {
             outcome.messages.noteFailure("\(room): \(refusal)", count: count - outcome.messages.done)
+        }
+    }
+
+    /// Reports the messages of a room whose namespace has become keyed since the backup.
+    private mutating func refuseMessagesWithoutKeys() throws {
+        var offset: UInt64 = 1
+        while let page = try savedPage(from: &offset, []) {
+            for publication in page where MessageBody.key(of: publication.body) == nil {
+                outcome.messages.noteFailure("\(room): they have no keys: its namespace needs keyed = false")
+            }
         }
     }
 
