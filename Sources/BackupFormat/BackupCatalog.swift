@@ -25,8 +25,10 @@ package struct BackupCatalog: Sendable {
         byID = Dictionary(self.rows.map { ($0.header.id, $0) }, uniquingKeysWith: { first, _ in first })
     }
 
-    /// The backups that carry this cluster id, oldest first.
-    package func rows(of cluster: String) -> [Row] { rows.filter { $0.header.clusterID == cluster } }
+    /// The backups that carry this cluster id and were taken at this site, oldest first.
+    package func rows(of cluster: String, at site: BackupSite) -> [Row] {
+        rows.filter { $0.header.belongs(to: cluster, at: site) }
+    }
 
     /// Returns `row` and the backups that it builds on, oldest first. The chain is broken unless its first backup is a
     /// full one.

@@ -38,6 +38,7 @@ package struct BackupHeader: Equatable, Sendable {
     package var clusterID: String?
     /// The time of the backup that this one continues.
     package var sinceTime: Timestamp?
+    package var site = BackupSite(addresses: [])
 
     package init(id: UInt64, since: UInt64? = nil, program: String, cut: ClusterCut) {
         self.id = id
@@ -51,10 +52,20 @@ package struct BackupHeader: Equatable, Sendable {
         since == other.id && (clusterID == nil || other.clusterID == nil || clusterID == other.clusterID)
     }
 
+    package func belongs(to cluster: String?, at site: BackupSite) -> Bool {
+        clusterID == cluster && self.site.matches(site)
+    }
+
     /// The version, followed by optional fields as ` name=value`. Version 0.3.0 only ever prints this text, so it can
     /// restore what a newer program has taken during an upgrade.
     var origin: String {
-        get { program + (clusterID.map { " cluster=\($0)" } ?? "") + (sinceTime.map { " since=\($0)" } ?? "") }
+        get {
+            var text = program
+            if let clusterID { text += " cluster=\(clusterID)" }
+            if let sinceTime { text += " since=\(sinceTime)" }
+            if let site = site.text { text += " site=\(site)" }
+            return text
+        }
         set {
             let words = newValue.split(separator: " ")
             func field(_ name: String) -> String? {
@@ -63,6 +74,7 @@ package struct BackupHeader: Equatable, Sendable {
             program = String(words.first ?? "")
             clusterID = field("cluster=")
             sinceTime = field("since=").flatMap { Timestamp($0) }
+            site = BackupSite(text: field("site="))
         }
     }
 }

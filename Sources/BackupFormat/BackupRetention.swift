@@ -13,7 +13,7 @@ package struct BackupRetention: Equatable, Sendable {
         self.days = days
     }
 
-    /// Returns the backups that are provably superfluous: they carry the cluster id of `latest`, precede it in the log,
+    /// Returns the backups that are provably superfluous: they share id and site with `latest`, precede it in the log,
     /// nothing that stays builds on them, and enough others can be restored. They are listed newest first, so that an
     /// interruption leaves no increment without its base.
     ///
@@ -34,7 +34,8 @@ package struct BackupRetention: Equatable, Sendable {
         _ isIntact: (BackupCatalog.Row) -> Bool
     ) -> [BackupCatalog.Row] {
         guard let cluster = latest.header.clusterID else { return [] }
-        let rows = [latest] + catalog.rows(of: cluster).filter { $0.position < latest.position }.reversed()
+        let own = catalog.rows(of: cluster, at: latest.header.site)
+        let rows = [latest] + own.filter { $0.position < latest.position }.reversed()
         var superfluous = Set(rows.map(\.name))
         // A backup that cannot be restored stays for the operator to look at, but takes no other's place.
         func keep(_ row: BackupCatalog.Row) -> Bool {

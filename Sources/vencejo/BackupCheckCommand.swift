@@ -58,7 +58,10 @@ struct BackupCheckCommand: AsyncParsableCommand {
             }
         }
         guard lost.isEmpty else {
-            throw BackupFailure("\(lost.count) backups cannot be restored: take a full backup, and then remove them")
+            throw BackupFailure(
+                "\(lost.count) backups cannot be restored. If they only need their key, check them with it. "
+                    + "Otherwise take a full backup, and then remove them"
+            )
         }
         guard !catalog.rows.isEmpty else { throw BackupFailure("\(file) has no *\(BackupDirectory.suffix) files") }
     }

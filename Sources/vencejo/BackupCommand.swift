@@ -137,7 +137,8 @@ struct BackupCommand: AsyncParsableCommand {
                 let nodes = try await BackupNodes(configuration)
                 let last =
                     try since == "last"
-                    ? directory?.last(of: nodes.clusterID) : since.flatMap { try BackupDirectory.backup(at: $0, keys) }
+                    ? directory?.last(of: nodes.clusterID, at: nodes.site)
+                    : since.flatMap { try BackupDirectory.backup(at: $0, keys) }
                 var run = BackupRun(
                     nodes,
                     interruption,

@@ -83,10 +83,10 @@ final class BackupDirectory {
     }
 
     /// Returns the cluster's newest backup if its whole chain is intact. Nil: the next backup must be a full one.
-    func last(of cluster: String) throws -> VerifiedBackup? {
+    func last(of cluster: String, at site: BackupSite) throws -> VerifiedBackup? {
         let catalog = try catalog()
-        guard let last = catalog.rows(of: cluster).last else {
-            return catalog.rows.isEmpty ? nil : restart("no backup in \(path) carries this cluster's id")
+        guard let last = catalog.rows(of: cluster, at: site).last else {
+            return catalog.rows.isEmpty ? nil : restart("no backup in \(path) has this cluster's id and addresses")
         }
         let chain = catalog.chain(endingWith: last)
         guard chain[0].header.since == nil else { return restart("the backup before \(chain[0].name) is missing") }
@@ -138,12 +138,12 @@ final class BackupDirectory {
             throw BackupFailure("the new backup cannot be read back from \(path): check its disk")
         }
         let others = catalog.rows.filter {
-            $0.header.cut.cluster == header.cut.cluster && $0.header.clusterID != header.clusterID
+            $0.header.cut.cluster == header.cut.cluster && !$0.header.belongs(to: header.clusterID, at: header.site)
         }
         if let first = others.first {
             Output.error(
-                "vencejo: left alone: \(others.count) backups without this cluster's id, such as \(first.name). "
-                    + "Delete them when you no longer need them"
+                "vencejo: left alone: \(others.count) backups without this cluster's id and addresses, such as "
+                    + "\(first.name). Delete them when no cluster needs them any more"
             )
         }
         for row in retention.expired(in: catalog, latest: latest, isIntact: { verify($0) != nil }) {

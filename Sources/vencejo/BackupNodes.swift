@@ -22,6 +22,7 @@ struct BackupNodes: Sendable {
 
     private let cluster: ClusterAdmin
     let clusterID: String
+    let site: BackupSite
 
     init(_ configuration: ClusterConfiguration) async throws {
         let cluster = await ClusterAdmin.open(configuration)
@@ -37,6 +38,7 @@ struct BackupNodes: Sendable {
             )
         }
         (self.cluster, clusterID) = (cluster, id)
+        site = BackupSite(addresses: configuration.nodes.map { "\($0.host) \($0.meshPort) \($0.gatewayPort)" })
     }
 
     /// Says why no admin port can be used.

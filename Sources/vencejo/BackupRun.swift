@@ -60,6 +60,7 @@ struct BackupRun {
                     await nodes.close(id, except: Set(plan.parts.map(\.node)))
                     var header = BackupHeader(id: id, since: last?.header.id, program: NodeReport.version, cut: cut)
                     (header.clusterID, header.sinceTime) = (nodes.clusterID, last?.header.cut.time)
+                    header.site = nodes.site
                     let files = try await write(plan, header, to: try open(header))
                     await nodes.close(id, stored: kind)
                     warnOfGaps(in: plan)

@@ -44,6 +44,15 @@ import Testing
         #expect(Self.kept(rows, BackupRetention(newest: 1, days: 0)) == [1, 2, 3, 5])
     }
 
+    @Test("a copy of the cluster at other addresses leaves the original's backups alone, and a grown one does not")
+    func copied() {
+        var rows = Self.rows(4)
+        for (row, addresses) in [["a", "b"], ["x", "y"], ["a", "b"], ["y", "z"]].enumerated() {
+            rows[row].header.site = BackupSite(addresses: addresses)
+        }
+        #expect(Self.kept(rows, BackupRetention(newest: 1, days: 0)) == [1, 3, 4])
+    }
+
     @Test("a backup that cannot be restored takes no other's place")
     func damaged() {
         let (rows, two) = (Self.rows(7, chain: 2), BackupRetention(newest: 2, days: 0))

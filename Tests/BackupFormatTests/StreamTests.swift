@@ -26,6 +26,7 @@ struct SampleBackup {
         )
         var header = BackupHeader(id: random.next() | 1, since: nil, program: "0.3.0", cut: cut)
         if seed % 2 == 0 { (header.clusterID, header.since, header.sinceTime) = ("9028e930-8ed5", 7, cut.time - 1) }
+        if seed % 2 == 0 { header.site = BackupSite(addresses: (1...40).map { "10.0.0.\($0)" }) }
         add(.header(header), writer.header(header))
         for group in groups {
             let files = (0..<random.below(4)).map { number in
