@@ -31,7 +31,7 @@ extension ClusterConfiguration {
             cluster.secret.isEmpty
                 ? [Opening("cluster.secret", "anybody can join as a node. Set one: openssl rand -hex 32")]
                 : guessing("cluster.secret", cluster.secret, "join as a node")
-        case .webClients: identityOpenings + originOpenings + apiOpenings
+        case .webClients: identityOpenings + originOpenings + apiOpenings + backendOpenings
         case .redisClients: redisOpenings
         case .operators: adminOpenings
         }
@@ -74,9 +74,6 @@ extension ClusterConfiguration {
         if !auth.tokenKeys.isEmpty, auth.tokenIssuer.isEmpty {
             add("auth.token_issuer", "tokens of every issuer that shares auth.token_keys are accepted. Set it")
         }
-        if let url = HTTPURL(auth.tokenKeys), !url.isSecure, !Node.isLoopback(url.host) {
-            add("auth.token_keys", "others on the network can substitute their own keys. Use https://")
-        }
         for network in gateway.trustedProxies where !auth.userHeader.isEmpty && Self.hasStrangers(network: network) {
             add(
                 "gateway.trusted_proxies",
@@ -84,6 +81,20 @@ extension ClusterConfiguration {
             )
         }
         return openings
+    }
+
+    /// The backends that nodes exchange credentials with.
+    private var backendOpenings: [Opening] {
+        let calls = "read calls, and auth.api_key in them"
+        return plaintext("auth.token_keys", auth.tokenKeys, "substitute their own keys")
+            + plaintext("auth.connect_url", auth.connectURL, "read clients' credentials and admit anybody")
+            + plaintext("gateway.rpc_url", gateway.rpcURL, calls)
+            + gateway.routes.flatMap { plaintext("gateway.rpc_routes", $0.url, calls) }
+    }
+
+    private func plaintext(_ key: String, _ address: String, _ harm: String) -> [Opening] {
+        guard let url = HTTPURL(address), !url.isSecure, !Node.isLoopback(url.host) else { return [] }
+        return [Opening(key, "others on the network can \(harm). Use https://")]
     }
 
     private var originOpenings: [Opening] {
@@ -112,15 +123,22 @@ extension ClusterConfiguration {
         guard admin.isProtected else {
             return [Opening("admin.password", "whoever reaches the admin port may drain nodes and remove members")]
         }
-        return guessing("admin.password", admin.password, "drain nodes and remove members")
-            + guessing("admin.read_password", admin.readPassword, "see the names of users, rooms and keys")
+        let openings = guessing("admin.password", admin.password, "drain nodes and remove members")
+        if !admin.password.isEmpty, admin.readPassword.text == admin.password.text {
+            return openings + [
+                Opening("admin.read_password", "it equals admin.password, and permits commands. Change it")
+            ]
+        }
+        return openings + guessing("admin.read_password", admin.readPassword, "see the names of users, rooms and keys")
     }
 
     private var webhookOpenings: [Opening] {
         webhooks.enumerated().flatMap { index, webhook in
-            webhook.secret.isEmpty
+            let forgery =
+                webhook.secret.isEmpty
                 ? guessing("auth.webhook_secret", auth.webhookSecret, "forge webhooks")
                 : guessing("webhook[\(index)].secret", webhook.secret, "forge webhooks")
+            return forgery + plaintext("webhook[\(index)].url", webhook.url, "read its events")
         }
     }
 

@@ -66,6 +66,7 @@ import Testing
             configuration(change).listenerOpenings.map(\.key)
         }
         #expect(keys { $0.admin.readPassword = Secret("a") } == ["admin.read_password"])
+        #expect(keys { $0.admin.readPassword = $0.admin.password } == ["admin.read_password"])
         #expect(keys { $0.auth.tokenSecret = Secret("a-secret-for-trials-only") } == ["auth.token_secret"])
         #expect(keys { $0.auth.apiKey = ClusterConfiguration().cluster.secret } == ["auth.api_key"])
         #expect(keys { $0.auth.tokenKeys = "keys.pem" } == ["auth.token_audience", "auth.token_issuer"])
@@ -81,6 +82,17 @@ import Testing
             #expect(trusting(network) == ["gateway.trusted_proxies"], "\(network)")
         }
         #expect(["10.0.0.0/8", "192.0.2.0/28", "::1"].flatMap(trusting) == [])
+    }
+
+    @Test("backends on other machines need TLS")
+    func backends() {
+        func keys(_ url: String) -> [String] {
+            var open = configuration()
+            (open.auth.connectURL, open.gateway.rpcURL, open.gateway.rpcRoutes) = (url, url, ["a=" + url])
+            return open.listenerOpenings.map(\.key)
+        }
+        #expect(keys("http://example.org/a") == ["auth.connect_url", "gateway.rpc_url", "gateway.rpc_routes"])
+        #expect(["https://example.org/a", "http://127.0.0.1:3000/a"].flatMap(keys) == [])
     }
 
     @Test("with access denied by default, a public node needs TLS unless plaintext is allowed")
