@@ -16,9 +16,10 @@ package enum URLSecrets {
         return "\(url[..<start])\(at == nil ? "" : "...")\(shown.joined(separator: "/"))\(query)"
     }
 
-    /// The same for a value that may be something else, such as the path of a file.
+    /// The same for a value that may be something else, such as the path of a file. A key is hidden entirely.
     package static func hidden(inAny text: String) -> String {
-        text.contains("://") || text.drop { $0 != ":" }.contains("@") ? hidden(in: text) : text
+        guard !ClusterConfiguration.isPastedKey(text) else { return "..." }
+        return text.contains("://") || text.drop { $0 != ":" }.contains("@") ? hidden(in: text) : text
     }
 
     /// What to tell somebody whose URL was refused.
@@ -35,6 +36,11 @@ extension ClusterConfiguration {
         shown.auth.tokenKeys = URLSecrets.hidden(inAny: auth.tokenKeys)
         shown.gateway.rpcURL = URLSecrets.hidden(in: gateway.rpcURL)
         shown.gateway.rpcRoutes = gateway.rpcRoutes.map(URLSecrets.hidden(in:))
+        shown.admin.clientKey = URLSecrets.hidden(inAny: admin.clientKey)
+        shown.mesh.tlsKey = URLSecrets.hidden(inAny: mesh.tlsKey)
+        shown.redis.tlsKey = URLSecrets.hidden(inAny: redis.tlsKey)
+        shown.redis.sentinels = redis.sentinels.map(URLSecrets.hidden(inAny:))
+        shown.redis.replicas = redis.replicas.map(URLSecrets.hidden(inAny:))
         for index in webhooks.indices { shown.webhooks[index].url = URLSecrets.hidden(in: webhooks[index].url) }
         return shown
     }

@@ -22,6 +22,7 @@ extension ClusterConfiguration {
         validateLimits(&problems)
         validateTimers(&problems)
         validateMesh(&problems)
+        validateKeyPaths(&problems)
         validateTLS(&problems)
         validateGossip(&problems)
         validateRedis(&problems)

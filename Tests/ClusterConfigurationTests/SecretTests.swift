@@ -37,6 +37,18 @@ import Testing
         }
     }
 
+    @Test("a key in place of the path of its file is refused, and not shown")
+    func pastedKeys() {
+        for text in [
+            #"tls = { certificates = ["a.crt"], keys = ["-----BEGIN PRIVATE KEY----- s3cret"] }"#,
+            #"mesh.tls_key = "-----BEGIN EC PRIVATE KEY-----\ns3cret""#,
+            #"auth.token_keys = '{"keys":[{"kty":"oct","k":"s3cret"}]}'"#,
+        ] {
+            #expect(throws: ConfigurationError.self) { try load(text) }
+            #expect(!shown(text).contains("s3cret"))
+        }
+    }
+
     @Test("the rest of a URL is shown, and nodes still compare all of it")
     func rest() throws {
         let text = "auth.origins = ['https://example.org']\nauth.connect_url = 'https://example.org/a?key="
