@@ -379,14 +379,13 @@ final class KeyOwner: Owner {
         for var message in results {
             guard let node = streams.node(of: message.relay) else { continue }
             if node != context.settings.node {
-                for row in message.results.indices where !message.results[row].outcome.fitsFrame {
-                    let name = LongReplies.Name(
-                        relay: message.relay,
-                        isRead: false,
-                        number: message.results[row].sequence
-                    )
-                    _ = keep(message.results[row].outcome, as: name)
-                    message.results[row].outcome = .unknown
+                let waiting = context.control.featureLevel >= 4 ? context.bytesWaiting(for: node) : 0
+                for (row, result) in message.results.enumerated() {
+                    let isDeferred = context.settings.link.defersReply(bytes: result.outcome.byteCount, behind: waiting)
+                    guard isDeferred || !result.outcome.fitsFrame else { continue }
+                    let name = LongReplies.Name(relay: message.relay, isRead: false, number: result.sequence)
+                    let isKept = keep(result.outcome, as: name)
+                    if isKept || !result.outcome.fitsFrame { message.results[row].outcome = .unknown }
                 }
             }
             context.send(.keyResults(message), to: node)

@@ -84,22 +84,24 @@ struct KeyPublisher {
         return others
     }
 
-    /// Asks for an answer to the last message of each route. Returns the number of answers to come.
+    /// Sends the messages like PUBLISH, so that a full backlog accepts them. If it is overdrawn, only the last one of
+    /// each route is sent that way, which still delays the reply. Returns the number of answers to come.
     private func send(_ messages: [(room: RoomName, payload: [UInt8])], _ token: RequestToken) -> Int {
         let routes = messages.map {
             Route(partition: context.settings.hub.map.partition(of: $0.room), isStored: context.hub.stores($0.room))
         }
         let last = Dictionary(zip(routes, routes.indices), uniquingKeysWith: max)
+        let keepsAll = !context.hub.backlog.isOverdrawn
         for (place, (room, payload)) in messages.enumerated() {
             let isJSON = payload.withUnsafeBytes { PayloadForm.isJSON($0) }
             let body = MessageBody(payload: payload[...], isJSON: isJSON).encoded()[...]
-            if last[routes[place]] == place {
+            if keepsAll || last[routes[place]] == place {
                 context.hub.publishCounted(token, room: room, body: body)
             } else {
                 context.hub.publish(.nobody, room: room, body: body)
             }
         }
-        return last.count
+        return keepsAll ? messages.count : last.count
     }
 
     /// A message of the request is published, or has failed. Returns the outcomes that need not wait any longer.

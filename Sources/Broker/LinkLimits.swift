@@ -29,6 +29,11 @@ package struct LinkLimits: Sendable {
         reserve = capacity / 8 * 5
     }
 
+    /// True if the owner should keep a write's reply of this size, and let the relay fetch it in parts.
+    func defersReply(bytes: Int, behind waiting: Int) -> Bool {
+        bytes >= PeerMessage.bulkBytes && waiting > replies && waiting + bytes > reserve
+    }
+
     enum Verdict {
         case send
         /// A small message tells the receiver to ask again.
@@ -72,6 +77,7 @@ extension PeerMessage {
         case .fetched(let reply): return lane() == .bulk ? 0 : size(reply.publications)
         case .channelReply(_, _, .table(let page)): return size(page.publications)
         case .channelReply(_, _, .scheduled(let page)): return page.messages.reduce(0) { $0 + $1.body.count }
+        case .keyResults(let message): return message.results.reduce(0) { $0 + $1.outcome.byteCount }
         case .keyRead(let read): return read.unit.count
         case .keyReadReply(let reply):
             guard case .ok(.replied(let bytes)) = reply.status else { return 0 }

@@ -444,6 +444,8 @@ final class RoomRelay: Relay {
                 requests.remove(token)
                 if rooms[request.room]?.state == .registering(token) { want(request.room) }
             case .announce?:
+                // It is never repeated, and it or its answer may only be waiting for a full link.
+                guard requests.isOverdue(token, at: now) else { continue }
                 fail(token, .timeout)
                 hasTimedOut = true
             default: requests.noteUnsent(token)

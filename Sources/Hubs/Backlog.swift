@@ -16,6 +16,7 @@ package struct Backlog {
 
     /// More than this in flight adds latency and no throughput.
     private static let useful = Amount(commands: 8192, bytes: 8 << 20)
+    private static let overdraft = Amount(commands: 65_536, bytes: 32 << 20)
     /// Shards exchange their figures once a turn, or after this many bytes.
     private static let exchangeBytes = 64 << 10
 
@@ -40,6 +41,11 @@ package struct Backlog {
 
     package var isFull: Bool { total.commands >= limit.commands || isOutOfMemory }
     var isOutOfMemory: Bool { total.bytes >= limit.bytes }
+    /// So far beyond full that even the messages of scripts, which nobody can retry, are refused.
+    package var isOverdrawn: Bool {
+        total.commands - Backlog.overdraft.commands >= limit.commands
+            || total.bytes - Backlog.overdraft.bytes >= limit.bytes
+    }
 
     /// - Parameter coming: what is on its way to a relay, and not counted yet.
     func isBackedUp(with coming: Amount) -> Bool {

@@ -131,6 +131,8 @@ import Testing
         _ = fillLink(from: other, to: owner)
         let command = publisher.publishCounted("be:a", text)
         run(3000, publisher)
+        #expect(publisher.counted[command] == nil, "it waits as long as any other request")
+        run(8000, publisher)
         #expect(publisher.counted[command] == .failure(.timeout))
         #expect(cluster.broker(other).hub.backlog.total.bytes == 0)
     }
@@ -141,6 +143,32 @@ import Testing
         let commands = (1...50).map { _ in publisher.publishCounted("a", text) }
         run(200, publisher)
         #expect(commands.allSatisfy { publisher.counted[$0] == .success(0) })
+    }
+
+    @Test("a script's messages all arrive, even if they are more than the backlog holds")
+    func scriptMessages() {
+        let client = MiniClient(cluster, on: other)
+        let script = String(repeating: "redis.call('publish','a',ARGV[1]);", count: 50)
+        client.execute("EVAL \(script) 0 \(text)")
+        run(500, client)
+        let newest = client.history("a", limit: 1, reverse: true)
+        run(100, client)
+        #expect((try? client.histories[newest]?.get())?.publications.map(\.offset) == [50])
+    }
+
+    @Test("a large reply to a write stays with the owner while the link is full")
+    func largeReply() throws {
+        let keyOwner = try #require(cluster.keyOwner())
+        let client = MiniClient(cluster, on: keyOwner % 3 + 1)
+        client.execute("SET k \(text)\(text)")
+        run(100, client)
+        let link = fillLink(from: keyOwner, to: keyOwner % 3 + 1)
+        let command = client.execute("GETDEL k")
+        run(300, client)
+        #expect(client.reply(command) == "no answer")
+        link.value = 0
+        run(300, client)
+        #expect(client.reply(command) == "$20000\r\n\(text)\(text)\r\n")
     }
 
     @Test("best-effort publishes are answered late while the node is backed up")
