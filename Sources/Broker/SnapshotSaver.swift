@@ -86,7 +86,7 @@ final class SnapshotSaver {
             isSavedToDrop = true
             return save()
         }
-        if behind > 0, isReplayLong { return save() }
+        if behind > 0, isReplayLong || relievesFullDisk { return save() }
         guard behind > 0, behind >= context.settings.snapshotEntries || bytesSince >= context.settings.snapshotBytes
         else { return }
         // A snapshot contains all keys, so it waits until the log has grown by the size of the keys at the last
@@ -97,6 +97,14 @@ final class SnapshotSaver {
         }
         guard bytesSince >= roomBytes / 2 else { return }
         save()
+    }
+
+    /// True if the disk is full and a snapshot frees more than it writes. It must not wait, or a sweep would copy
+    /// retained messages until the reserve is used up.
+    private var relievesFullDisk: Bool {
+        guard context.disk == .full, let owner = replica.roomOwner else { return false }
+        let (floor, belowFloor) = owner.withState { ($0.logFloor, $0.bytesBelowFloor) }
+        return floor > replica.raft.firstIndex && belowFloor - savedBelowFloor >= max(4 << 20, roomBytes)
     }
 
     /// True if the log contains expired data that a snapshot would free. With little traffic, the regular snapshots

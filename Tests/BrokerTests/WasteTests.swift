@@ -32,6 +32,20 @@ import Testing
         #expect(scene.broker.counters.entriesProposed == entries, "a clean log is left alone")
     }
 
+    @Test("on a full disk, removed messages leave the log without waiting for the next cleanup")
+    func fullDisk() throws {
+        let scene = try WorkScene(partitions: 1) { $0.cleanup = .seconds(3600) }
+        for _ in 0..<150 {
+            scene.client.publish("room", String(repeating: "x", count: 50_000))
+            scene.cluster.run(milliseconds: 10)
+        }
+        #expect(scene.logBytes > 7_000_000)
+        scene.broker.onDisk(.full)
+        scene.client.order(.clear(RoomName("room")))
+        scene.cluster.run(milliseconds: 1000)
+        #expect(scene.logBytes < 100_000)
+    }
+
     @Test("a large schedule is not saved for the sake of light traffic, but when that frees as much as it writes")
     func restingSchedule() throws {
         let scene = try WorkScene(partitions: 1) { ($0.cleanup, $0.snapshotEntries) = (.milliseconds(300), 50) }
