@@ -41,6 +41,8 @@ extension Logger {
     /// Ends the process at once, because continuing could break a guarantee.
     func endProcess(_ reason: String, status: Int32 = 70) -> Never {
         critical("stopping at once", metadata: ["reason": "\(reason)"])
-        exit(status)
+        LogOutput.standardError.flush()
+        // `exit` would tear down OpenSSL under the other threads, and is not safe when several shards call it.
+        _exit(status)
     }
 }
