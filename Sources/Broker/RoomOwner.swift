@@ -443,7 +443,7 @@ final class RoomOwner: Owner {
         if endings.mayEnd(isPressing: isCrowded, at: now, context.settings) {
             ending.request(for: self) { [self] _ in endRooms(isPressing: isCrowded) }
         }
-        if sweep.begin(&state, at: now, context.settings) { sweepOn(from: 0) }
+        if sweep.begin(&state, at: now, context.settings, isDiskFull: context.disk == .full) { sweepOn(from: 0) }
     }
 
     /// Proposes to remove what has expired, and returns the units of work.

@@ -18,14 +18,21 @@ struct SweepSchedule {
     private var finished: Int?
 
     /// Begins a sweep if one is due. The state is only read. It is `inout` because that saves a copy of its fields.
-    mutating func begin(_ state: inout PartitionState, at now: Instant, _ settings: BrokerSettings) -> Bool {
+    mutating func begin(
+        _ state: inout PartitionState,
+        at now: Instant,
+        _ settings: BrokerSettings,
+        isDiskFull: Bool = false
+    ) -> Bool {
         guard end == nil, now - last >= settings.cleanup, state.logFloor <= state.applied else { return false }
         let (log, retained, forgotten) = (state.logBytes, state.retainedBytes, state.forgottenBytes)
         // For data that expired before this owner's first sweep, only the size of the log shows whether it was swept.
         let hasExpired = finished.map { $0 != forgotten } ?? (forgotten > 0 || log / 2 > retained)
         // Orders, refused publishes and acknowledgements fill the log, too, although nothing expires.
         let isWasteful = log >= settings.sweepBytes && log / 4 >= retained
-        guard isWasteful || hasExpired && now - last >= settings.cleanup * UInt64(1 + retained >> 20) else {
+        // Writes are refused until something is freed, so a smaller gain is worth the work.
+        let isUrgent = isDiskFull && hasExpired && log - retained >= max(settings.sweepBytes, log / 8)
+        guard isWasteful || isUrgent || hasExpired && now - last >= settings.cleanup * UInt64(1 + retained >> 20) else {
             return false
         }
         last = now

@@ -46,6 +46,19 @@ import Testing
         #expect(scene.logBytes < 100_000)
     }
 
+    @Test("on a full disk, a log is swept although half of it is still needed")
+    func fullDiskWithOtherRooms() throws {
+        let scene = try WorkScene(partitions: 1) { ($0.cleanup, $0.sweepBytes) = (.seconds(5), 100_000) }
+        for _ in 0..<100 {
+            for room in ["kept", "room"] { scene.client.publish(room, String(repeating: "x", count: 60_000)) }
+            scene.cluster.run(milliseconds: 10)
+        }
+        scene.broker.onDisk(.full)
+        scene.client.order(.clear(RoomName("room")))
+        scene.cluster.run(milliseconds: 20_000)
+        #expect(scene.logBytes < 11_000_000)
+    }
+
     @Test("a large schedule is not saved for the sake of light traffic, but when that frees as much as it writes")
     func restingSchedule() throws {
         let scene = try WorkScene(partitions: 1) { ($0.cleanup, $0.snapshotEntries) = (.milliseconds(300), 50) }
