@@ -42,12 +42,14 @@ extension RealProcesses {
             }
         }
 
-        @Test("a write costs every node time and a write to its log", .timeLimit(.minutes(3)))
+        @Test("a write costs time, and every node a write to its log", .timeLimit(.minutes(3)))
         func floor() async throws {
-            let report = try await run("floor --rounds 1 --seconds 0.3 --no-redis --no-valkey")
+            let report = try await run("floor --rounds 1 --seconds 1 --no-redis --no-valkey")
             for row in 0..<2 { #expect(report.number("Latency", "/ floor", row: row) ?? 0 > 0) }
+            // An estimate of the idle time is subtracted, which on a busy machine can exceed a follower's small share.
+            let times = (0..<6).compactMap { report.number("Costs", "CPU us", row: $0) }
+            #expect(times.count == 6 && times.reduce(0, +) > 0)
             for row in 0..<6 {
-                #expect(report.number("Costs", "CPU us", row: row) ?? 0 > 0)
                 #expect(report.number("Costs", "bytes written", row: row) ?? 0 > 32)
             }
         }

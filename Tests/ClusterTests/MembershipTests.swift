@@ -383,7 +383,12 @@ extension RealProcesses {
                         return status.exit == .code(0)
                     }
                     #expect(status.exit == .code(0), "\(status.lines)")
-                    #expect(try await cluster.admin(2).get("/health/cluster").status == 200)
+                    // A leadership that returns to the new node leaves its partition without an owner for a moment.
+                    #expect(
+                        try await eventually(within: 5) {
+                            try await cluster.admin(2).get("/health/cluster").status == 200
+                        }
+                    )
                 }
                 for room in rooms {
                     let page = try await client.history(room)

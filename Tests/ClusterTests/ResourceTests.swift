@@ -193,6 +193,7 @@ extension RealProcesses {
             arguments: ["was deleted or unmounted", "is read-only"]
         )
         func lostDisk(reason: String) async throws {
+            let cure = reason == "is read-only" ? "mount it writable" : "vencejo restore"
             let folder = FileManager.default.temporaryDirectory.path + "/vencejo-mount-\(getpid())"
             try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
             defer { try? FileManager.default.removeItem(atPath: folder) }
@@ -213,7 +214,7 @@ extension RealProcesses {
                         : try await Executable.run("umount", ["-l", folder])
                     try #require(change.exit == .code(0))
                     #expect(await cluster.child(2)?.wait() == .code(70))
-                    #expect(cluster.log(2).contains { $0.contains(reason) && $0.contains("vencejo restore") })
+                    #expect(cluster.log(2).contains { $0.contains(reason) && $0.contains(cure) })
                     let client = try await cluster.client(0, alone: true) { $0.requestMilliseconds = 20_000 }
                     for room in 0..<6 { _ = try await client.publish("disk:\(room)", Array("1".utf8)) }
                     await client.close()
