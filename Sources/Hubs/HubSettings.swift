@@ -22,7 +22,7 @@ package struct HubSettings: Sendable {
     /// The most messages in one reply.
     package var historyLimit = 1000
     /// The units of each share of the shard's `WorkBudget`.
-    package var workLimit = 2048
+    package var workLimit = 1024
     package var requestTimeout = Interval.seconds(10)
     /// The time limit for a realtime client's subscribe. It is longer than a failover, but below 5 s, when SDKs give up
     /// the whole connection.
