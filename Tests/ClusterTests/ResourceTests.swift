@@ -135,12 +135,8 @@ extension RealProcesses {
                     try await group.waitForAll()
                 }
                 let metrics = try await cluster.admin(0).get("/metrics").text
-                let line = try #require(
-                    metrics.split(separator: "\n").first {
-                        $0.hasPrefix("event_loop_lag_seconds_max") || $0.contains("_event_loop_lag_seconds_max{")
-                    }
-                )
-                let worst = try #require(line.split(separator: " ").last.flatMap { Double($0) })
+                let lines = metrics.split(separator: "\n").filter { $0.hasPrefix("event_loop_lag_seconds_max") }
+                let worst = try #require(lines.compactMap { Double($0.split(separator: " ").last ?? "") }.max())
                 print("4000 publishes from 20 connections, 20 subscribers: worst loop lag \(worst) s")
                 #expect(worst < 2)
                 // The buckets count the ticks up to their bounds, so all ticks are in those above the worst one.

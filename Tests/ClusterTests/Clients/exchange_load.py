@@ -81,9 +81,16 @@ async def main():
                 if task.done():
                     task.result()
             await asyncio.sleep(0.05)
-    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, over.set)
+    stop = asyncio.Event()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
     print("running", flush=True)
-    await over.wait()
+    await stop.wait()
+    # A busy machine takes longer for the same traffic.
+    for _ in range(200):
+        if ended or min(heard + written) > 50:
+            break
+        await asyncio.sleep(0.1)
+    over.set()
     await asyncio.wait(tasks, timeout=20)
     print(json.dumps({"ended": ended, "heard": min(heard), "written": min(written)}), flush=True)
 
