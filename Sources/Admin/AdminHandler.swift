@@ -19,6 +19,7 @@ struct AdminHandler: Sendable {
     /// Nil: commands are only in the node's log.
     let audit: AuditLog?
     var auditsReads = false
+    var denials: AuditLog?
     let logger: Logger
 
     /// `request` is the id of the request.
@@ -34,6 +35,12 @@ struct AdminHandler: Sendable {
         // Without the body, which may have a key.
         let target = AdminHandler.target(head)
         let isCommand = head.method == .post
+        if reply.status == 401 || reply.status == 403 {
+            let (refusal, user) = reply.status == 401 ? ("credentials", "") : ("permission", ", user \(sender.user)")
+            // Without the query, which may have a token.
+            let path = AdminDispatcher.parts(of: target).path
+            denials?.note(refusal: refusal, "\(client.address)\(user): \(path)", via: "admin")
+        }
         guard isCommand || auditsReads && AdminHandler.need(target, isPost: false) > .monitor else { return reply }
         if isCommand {
             logger.notice(
@@ -55,6 +62,14 @@ struct AdminHandler: Sendable {
         return reply
     }
 
+    /// Only an operator who restores rooms may send a long body: it has to hold the largest entry of a log.
+    func bodyLimit(_ head: HTTPRequestHead, _ certificate: CertificateHolder?) -> Int {
+        guard AdminHandler.target(head) == AdminDispatcher.rooms,
+            access.sender(head, certificate, at: Timestamp(Date().timeIntervalSince1970 * 1000)).right == .own
+        else { return AdminRequest.portBodyLimit }
+        return 17 << 20
+    }
+
     private static func target(_ head: HTTPRequestHead) -> String {
         var target = String(decoding: head.rawPath, as: UTF8.self)
         if let query = head.rawQuery { target += "?" + String(decoding: query, as: UTF8.self) }
@@ -62,8 +77,12 @@ struct AdminHandler: Sendable {
     }
 
     private static func need(_ target: String, isPost: Bool) -> AdminAccess.Right {
-        let inner = AdminDispatcher.forwarded(target)?.target ?? target
-        return AdminAccess.need(isPost: isPost, path: AdminDispatcher.parts(of: inner).path)
+        AdminAccess.need(isPost: isPost, path: path(of: target))
+    }
+
+    /// The path at the node that answers.
+    private static func path(of target: String) -> String {
+        AdminDispatcher.parts(of: AdminDispatcher.forwarded(target)?.target ?? target).path
     }
 
     private func answer(_ head: HTTPRequestHead, _ body: [UInt8], _ right: AdminAccess.Right) async -> AdminReply {
@@ -92,6 +111,11 @@ struct AdminHandler: Sendable {
         }
         let type = head.fields.text("content-type") ?? ""
         let request = AdminRequest(isPost: isPost, target: target, contentType: type, body: body)
-        return await dispatcher.answer(request)
+        var reply = await dispatcher.answer(request)
+        // Only this node knows who has asked, so it also redacts what other nodes answer.
+        if right == .monitor, AdminHandler.path(of: target) == "/health/cluster" {
+            reply.body = PublicStatus.redact(reply.body)
+        }
+        return reply
     }
 }

@@ -29,12 +29,18 @@ package struct AdminRoutes: Sendable {
     package var pass: (@Sendable (_ node: String, AdminRequest) async -> AdminReply)?
     /// Answers `/backup/<operation>`. Nil if the node keeps no data.
     package var backup: (@Sendable (_ operation: String, [String: String]) async -> Result<[UInt8], BackupRefusal>)?
+    /// Answers the calls of `vencejo restore --rooms`. Nil if the node keeps no data.
+    package var rooms: (@Sendable (_ body: [UInt8]) async -> Result<[UInt8], BackupRefusal>)?
     /// Says how far the takeover of the rooms from Redis is, and with `begins`, finishes it. Nil in Redis mode.
     package var takeover: (@Sendable (_ begins: Bool) async -> TakeoverReport)?
+    /// Reports the use of the cluster-wide quotas, with one user or those who have the most connections.
+    package var quotas: @Sendable (_ user: String?) -> QuotaReport = { _ in QuotaReport() }
     /// Lists the cluster's clients, or disconnects some.
     package var clients: (@Sendable (_ disconnects: Bool, [String: String]) async -> CommandOutcome)?
     /// Answers `/sessions/<method>`, this node's part of a call about connections. Returns nil for a wrong one.
     package var sessions: (@Sendable (_ method: String, _ body: [UInt8]) async -> [UInt8]?)?
+    /// Why the node takes no part in its cluster yet. If set, it answers everything but liveness and readiness.
+    private(set) var waitingReason: (@Sendable () async -> String)?
 
     package init(
         node: String,
@@ -65,6 +71,26 @@ package struct AdminRoutes: Sendable {
         self.control = control
         self.pass = pass
     }
+
+    /// The routes of a node that waits for other nodes: it is alive, and refuses everything else with `reason`.
+    package init(node: String, waitingBecause reason: @escaping @Sendable () async -> String) {
+        self.init(
+            node: node,
+            metrics: { "" },
+            live: { .healthy },
+            ready: { .unhealthy(await reason()) },
+            cluster: { (false, "") },
+            redis: { "" },
+            status: { "" },
+            drain: { _ in .unavailable(await reason()) },
+            undrain: { .unavailable(await reason()) },
+            pass: { _, _ in AdminReply(refusing: 503, await reason(), by: node) }
+        )
+        waitingReason = reason
+    }
+
+    /// How the reason of a waiting node begins.
+    package static func waiting(_ node: String) -> String { "\(node) is waiting" }
 
     /// The answer to `/health/redis` if Redis is disabled. In standalone mode it has the text that existing monitors
     /// expect.

@@ -1,4 +1,5 @@
 import DequeModule
+import Hubs
 import Keys
 import PeerProtocol
 import Primitives
@@ -9,22 +10,42 @@ import Rooms
 extension Broker {
     func pump(_ replica: Replica) {
         replica.raft.advance(to: now)
-        if replica.raft.role == .leader { replica.owner?.propose() }
+        if replica.raft.role == .leader, let owner = replica.owner {
+            replica.raft.throttle(context.congestedPeers(of: replica))
+            owner.propose()
+        }
         if replica.raft.postponeApplying(ofAtLeast: settings.longApplyBytes) { postponedReplicas.append(replica) }
+        if pauseIfOverBudget(replica) { context.skippedReplicas.append(replica) }
         while replica.raft.takeReadyIfAny(into: &replica.ready) {
             process(replica)
+            if pauseIfOverBudget(replica) { postponedReplicas.append(replica) }
             // A commit makes room for the commands gathered in the meantime.
             if replica.raft.role == .leader { replica.owner?.propose() }
         }
         if replica.group != .control, !replica.isFaulty { replica.saver.consider() }
     }
 
+    /// Returns true if the replica has entries to apply, which now wait for a later turn.
+    private func pauseIfOverBudget(_ replica: Replica) -> Bool {
+        !hub.budget.allows(.applying) && replica.group != .control && replica.raft.pauseApplying()
+    }
+
     /// True if work waits for `resumeApplying`, which should be called as soon as the outbox has been sent.
-    package var hasPostponed: Bool { !postponedReplicas.isEmpty || !tableBacklogs.isEmpty }
+    package var hasPostponed: Bool {
+        !postponedReplicas.isEmpty || !context.skippedReplicas.isEmpty || !tableBacklogs.isEmpty || hub.budget.needsTurn
+    }
 
     /// Lets the next `settle` apply the entries that have given way to the writes of the last one, and enters a few
     /// changes into a table: not all, because an acknowledgement or a new command should not wait for them.
+    /// Call it once per turn, because it renews the budget.
     package func resumeApplying() {
+        hub.budget.renewForTurn()
+        if !context.skippedReplicas.isEmpty {
+            // They go first, so that a busy partition cannot use up every turn's budget.
+            for replica in context.skippedReplicas { replica.raft.resumeApplying() }
+            context.markedReplicas.insert(contentsOf: context.skippedReplicas, at: 0)
+            context.skippedReplicas.removeAll(keepingCapacity: true)
+        }
         if let owner = tableBacklogs.popFirst() {
             owner.withState { $0.reduceTableBacklog() }
             if owner.withState({ $0.hasTableBacklog }) { tableBacklogs.append(owner) }
@@ -38,9 +59,7 @@ extension Broker {
     private func process(_ replica: Replica) {
         replica.owner?.closeReads()
         if let soft = replica.ready.softState { roleChanged(replica, soft) }
-        for message in replica.ready.messages {
-            outbox.peers.append(Envelope(message.to, .raft(replica.group, message)))
-        }
+        for message in replica.ready.messages { context.send(.raft(replica.group, message), to: message.to) }
 
         if replica.ready.mustSync {
             write(replica)
@@ -161,11 +180,12 @@ extension Broker {
         replica.sender.tick()
         replica.receiver.tick()
         guard let owner = replica.owner else { return }
+        replica.watchReplay()
         if replica.awaitsTimeIn == replica.raft.term, replica.raft.role == .leader, knowsTime(for: owner) {
             beginServing(replica, owner)
         }
         owner.housekeep()
-        if owner.hasQueued { replica.mark() }
+        if owner.hasQueued || replica.raft.isThrottled { replica.mark() }
         if let rooms = replica.roomOwner, rooms.withState({ $0.hasTableBacklog }),
             !tableBacklogs.contains(where: { $0 === rooms })
         {
@@ -180,7 +200,7 @@ extension Broker {
         let keys = replica.keyOwner
         var count = 0
         for entry in entries {
-            if let keys, keys.mustWait(entry) { break }
+            if let keys, !keys.admit(entry) { break }
             do throws(DecodeError) {
                 try apply(entry, to: replica)
             } catch {
@@ -223,7 +243,6 @@ extension Broker {
             }
         }
         keys.serveQuickReads()
-        if case .read = command.work {} else { keys.beginSlowRead() }
         var entries: [Entry] = []
         swap(&entries, &keys.slow.entries)
         if !replica.isFaulty { apply(entries, to: replica) }
@@ -245,8 +264,16 @@ extension Broker {
             switch replica.kind {
             case .control: try applyControl(entry)
             case .rooms(let owner):
+                let before = owner.effects.count + owner.withState { $0.roomVisits }
                 try owner.state.apply(index: entry.index, data: entry.data, into: &owner.effects)
-            case .keys(let owner): try owner.apply(entry)
+                let steps = owner.effects.count + owner.withState { $0.roomVisits } - before
+                hub.budget.spend(steps + WorkBudget.units(bytes: entry.data.count), on: .applying)
+            case .keys(let owner):
+                let before = owner.withState { $0.keyspace.version }
+                try owner.apply(entry)
+                // The version counts changes, expired keys among them. It jumps when a new owner takes over.
+                let changes = UInt16(clamping: owner.withState { $0.keyspace.version } &- before)
+                hub.budget.spend(Int(changes) / 4, on: .applying)
             }
         }
     }

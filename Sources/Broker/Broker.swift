@@ -92,6 +92,8 @@ package final class Broker: PeerMessageRouter {
     private var nextOwners: Instant
     /// When the next replica may start to be filled.
     private var nextSync = Instant.zero
+    /// The replicas that are being filled.
+    private lazy var fills = ShardCount(partOf: settings.nodeSyncs)
     private var nextRebalance: Instant
     private var nextControl: Instant
 
@@ -205,24 +207,27 @@ package final class Broker: PeerMessageRouter {
             tellDoubtful()
         }
         hub.mayOrder = featureLevel >= 3
+        hub.hasFeatureLevel4 = featureLevel >= 4
         while let (number, result) = hub.ownReads.popLast() {
             for mirror in context.mirrors { mirror.take(result, to: number) }
         }
         checkLiveness()
         checkHold()
         var evictions = RaftLog.evictedTogether
-        var syncs = settings.parallelSyncs
+        var filling = 0
         for replica in context.replicas.all {
             if evictions > 0 { evictions -= replica.raft.evictMore(atMost: evictions) }
-            if replica.receiver.isFilling { syncs -= 1 }
+            if replica.receiver.isFilling { filling += 1 }
         }
+        fills.set(to: filling)
         for replica in context.replicas.all {
             campaignIfDue(replica)
             if replica.raft.releaseDeferred() || replica.raft.awaitsPromise { replica.mark() }
             housekeep(replica)
-            if syncs > 0, nextSync <= now, replica.receiver.ask() {
-                syncs -= 1
-                nextSync = now + settings.syncInterval
+            if replica.isFaulty, nextSync <= now, fills.ofShard < settings.parallelSyncs,
+                fills.increment(upTo: settings.parallelSyncsPerNode)
+            {
+                if replica.receiver.ask() { nextSync = now + settings.syncInterval } else { fills.decrement() }
             }
         }
         if nextControl <= now {
@@ -233,7 +238,8 @@ package final class Broker: PeerMessageRouter {
             readiness.judge(context)
             for replica in comparison.tick() { becameDamaged(replica) }
         }
-        if nextKeepalive <= now {
+        // Each shard of the peer hears it, so one for the node is enough.
+        if settings.shard == 0, nextKeepalive <= now {
             nextKeepalive = now + settings.keepalive
             context.broadcast(.keepalive)
         }
@@ -270,7 +276,9 @@ package final class Broker: PeerMessageRouter {
 
     // MARK: Peers
 
-    package func onPeerUp(_ node: NodeID) {
+    /// - Parameter waiting: the bytes that wait for the link. Without it, the link takes everything.
+    package func onPeerUp(_ node: NodeID, waiting: (any SharedCount)? = nil) {
+        context.watchLink(to: node, waiting: waiting)
         if !peers.contains(where: { $0.id == node }) {
             peers.append(Peer(id: node))
             peers.sort { $0.id < $1.id }
@@ -294,6 +302,7 @@ package final class Broker: PeerMessageRouter {
         let list = ownedPartitions
         if !list.isEmpty { outbox.peers.append(Envelope(node, .owners(list))) }
         copies.tellAll(node)
+        for replica in context.replicas.all where replica.replay.isReplaying { replica.tellReplay() }
         campaignWhereNobodyLeads()
     }
 
@@ -305,6 +314,7 @@ package final class Broker: PeerMessageRouter {
     }
 
     package func onPeerDown(_ node: NodeID) {
+        context.watchLink(to: node, waiting: nil)
         guard let index = peers.firstIndex(where: { $0.id == node }) else { return }
         peers[index].isUp = false
         suspect(index, silent: .zero)
@@ -349,27 +359,23 @@ package final class Broker: PeerMessageRouter {
         }
     }
 
-    /// Notes a sign of life that carries no message for this shard, such as a frame for another shard.
-    package func onPeerHeard(_ node: NodeID) {
-        guard let index = peers.firstIndex(where: { $0.id == node }) else { return }
-        peers[index].lastHeard = now
-    }
-
     func isReachable(_ node: NodeID) -> Bool { context.isReachable(node) }
 
     // MARK: Campaigns
 
     /// Schedules a campaign after `spacing` times this node's rank: its place among the group's live voters in
-    /// placement order, where the preferred owner is first.
+    /// placement order, where the preferred owner is first. Replicas that are replaying come last.
     private func scheduleCampaign(_ replica: Replica, without dead: NodeID?, spacing: Interval) {
         guard replica.raft.membership.isVoter(settings.node), !replica.isFaulty, leaderships.mayLead else { return }
         var order = replica.raft.membership.voters
         if let partition = replica.group.partition, let table = placement {
             order = table.replicas[Int(partition.rawValue)]
         }
-        var rank: UInt64 = 0
+        // The others first get the time to repeat their campaigns.
+        var rank = replica.replay.isReplaying ? UInt64(order.count) + 6 : 0
         for node in order {
             if node == settings.node { break }
+            if !replica.replay.isReplaying, replica.isReplaying(at: node) { continue }
             if node != dead, peers.contains(where: { $0.id == node && $0.isUp && !$0.isSuspected }) { rank += 1 }
         }
         replica.campaignAt = now + spacing * rank
@@ -440,6 +446,7 @@ package final class Broker: PeerMessageRouter {
         case .snapshotProgress(let group, let index, let received):
             context.replicas[group]?.sender.noteProgress(of: node, index: index, received: received)
         case .snapshotRequest(let group): receiveSnapshotRequest(group, from: node)
+        case .replaying(let group, let isOn): context.replicas[group]?.replay.hear(node, isReplaying: isOn, at: now)
         case .retireRequest(let group):
             if let replica = context.replicas[group] { memberships.receiveRetireRequest(replica, from: node) }
         case .retire(let group, let epoch, let term):
@@ -473,7 +480,7 @@ package final class Broker: PeerMessageRouter {
                 context.send(request.reply(.notOwner(otherOwner(request.partition))), to: node)
             }
         case .uninterested(let partition, let room): roomOwner(partition)?.remove(node, from: room)
-        case .acknowledge(let partition, let updates): roomOwner(partition)?.gather { $0.cursors(updates) }
+        case .acknowledge(let partition, let updates): roomOwner(partition)?.receive(updates)
         case .subscribers(let partition, let token, let counts):
             roomOwner(partition)?.receive(counts, token: token, from: node)
         case .patterns(let partition, let token, let counts):
@@ -516,8 +523,8 @@ package final class Broker: PeerMessageRouter {
         case .copies(let counts): copies.receive(counts)
         case .presence(let partition, let message): receive(message, about: partition, from: node)
 
-        // Between nodes. The node itself handles operators' requests.
-        case .keepalive, .adminRequest, .adminReply: break
+        // Between nodes. The node itself handles operators' requests and quotas.
+        case .keepalive, .adminRequest, .adminReply, .quotaUsage: break
         case .standing(let mayLead): noteStanding(of: node, mayLead)
         case .pulse(let pulse): receivePulse(pulse, from: node)
         case .loads(let loads): controlLeader?.receive(loads, from: node)
@@ -558,8 +565,13 @@ package final class Broker: PeerMessageRouter {
         isSettling = true
         defer { isSettling = false }
         hub.beginTurn()
+        context.retryWaitingRelays()
         while true {
             while let message = context.loopback.popFirst() { handle(message) }
+            if let request = hub.ownPublishes.popLast() {
+                keyOwner(KeyPublisher.partition(ofRequest: request))?.published(request)
+                continue
+            }
             // Clients that subscribe to one pattern after the other would otherwise wait for a tick each time.
             hub.tellPatterns()
             if !hub.requests.isEmpty {
@@ -588,6 +600,7 @@ package final class Broker: PeerMessageRouter {
             }
             replicasUnderWay.removeAll(keepingCapacity: true)
         }
+        hub.backlog.exchange()
         if !items.isEmpty || !parts.isEmpty {
             let ticket = nextAppendTicket
             nextAppendTicket += 1
@@ -635,33 +648,10 @@ package final class Broker: PeerMessageRouter {
     }
 
     private func receive(_ request: RoomRequest) {
-        switch request {
-        case .publish(let hub, let token, let partition, let command, let deadline, let isCounted):
-            context.relays[rooms: partition]?
-                .publish(command, hub: hub, token: token, deadline: deadline, isCounted: isCounted)
-        case .announce(let partition, let room, let body): context.relays[rooms: partition]?.announce(room, body)
-        case .announceCounted(let hub, let token, let partition, let room, let body):
-            if let owner = ownerHere(partition) {
-                context.tell(.received(token, .success(owner.announce(room, body))), to: hub)
-            } else {
-                context.relays[rooms: partition]?.announceCounted(room, body, hub: hub, token: token)
-            }
-        case .register(let hub, let partition, let room, let count):
-            context.relays[rooms: partition]?.register(room, hub: hub, count: count)
-        case .unregister(let hub, let partition, let room, let count):
-            context.relays[rooms: partition]?.unregister(room, hub: hub, count: count)
-        case .subscriberCount(let hub, let partition, let room, let delta, let token):
-            context.relays[rooms: partition]?.count(room, hub: hub, delta: delta, token: token)
-        case .patterns(let hub, let partition, let changes, let token):
-            context.relays[rooms: partition]?.changePatterns(changes, hub: hub, token: token)
-        case .channelQuery(let hub, let token, let partition, let query):
-            context.relays[rooms: partition]?.ask(query, hub: hub, token: token)
-        case .fetch(let hub, let fetch): context.relays[rooms: fetch.partition]?.fetch(fetch, hub: hub)
-        case .acknowledge(let partition, let update, let isUrgent):
-            context.relays[rooms: partition]?.acknowledge(update, isUrgent: isUrgent)
-        case .presence(let partition, let request): context.relays[rooms: partition]?.neededPresence.receive(request)
-        case .lifecycle(let partition, let visit): context.relays[rooms: partition]?.report(visit)
-        }
+        guard case .announceCounted(let hub, let token, let partition, let room, let body) = request,
+            let owner = ownerHere(partition)
+        else { return context.relays.receive(request) }
+        context.tell(.received(token, .success(owner.announce(room, body))), to: hub)
     }
 
     /// Returns the owner of a partition of rooms if it is on this shard and the relay uses it too. A request to it

@@ -134,6 +134,9 @@ package struct BrokerSettings: Sendable {
     package var takeNameAfter = Interval.seconds(5)
     /// How many replicas of this shard are filled at the same time (Redis's parallel-syncs).
     package var parallelSyncs = 1
+    /// The most replicas that all shards fill together, and their count. Nil if the shard is on its own.
+    package var parallelSyncsPerNode = Int.max
+    package var nodeSyncs: (any BoundedCount)?
     /// The least time between the starts of two fillings on this shard, if the first was of `syncBytes` or more.
     package var syncInterval = Interval.milliseconds(500)
     /// After a smaller replica, the next filling starts sooner in proportion, but no sooner than after a tenth of the
@@ -150,8 +153,10 @@ package struct BrokerSettings: Sendable {
     /// Limits for guaranteed publishes in flight from this shard to one partition.
     package var publishWindow = 16_384
     package var publishWindowBytes = 16 << 20
-    /// Guaranteed publishes in flight from this shard to all partitions.
+    /// Guaranteed publishes in flight from all shards of this node to all partitions.
     package var pendingPublishes = 65_536
+    package var pendingBytes = 64 << 20
+    package var link = LinkLimits(capacity: 64 << 20)
     /// The most bytes gathered into one log entry.
     package var batchBytes = 128 << 10
     /// While a partition has this many uncommitted entries, further publishes are gathered for the next one.
@@ -169,8 +174,12 @@ package struct BrokerSettings: Sendable {
     package var snapshotChunkBytes = 512 << 10
     /// How often the leader of a group compares its replicas. Less often if the state is large.
     package var comparisonInterval = Interval.seconds(60)
+    /// How often a comparison reads the whole logs, and not only their new entries.
+    package var scrubInterval = Interval.seconds(24 * 3600)
     /// Bytes of logs that this shard reads per second for comparisons.
     package var comparisonRate = 8 << 20
+    /// The shards that share this rate at the moment. Nil if the shard is on its own.
+    package var nodeComparers: (any BoundedCount)?
     /// How often a relay asks for the results of its open tickets, in case an answer was lost.
     package var pollInterval = Interval.seconds(10)
     /// A node that was away for this long loses its blocked commands, so that they do not pop elements for clients that
@@ -205,7 +214,7 @@ package struct BrokerSettings: Sendable {
     /// - 3: replicas that may lack something tell so when they vote, nodes report which copies are missing, the
     ///   cluster agrees on the settings that have to be the same everywhere, owners know who is in their rooms,
     ///   messages can be scheduled, and owners read by a lease.
-    package static let supportedFeatureLevel: UInt16 = 3
+    package static let supportedFeatureLevel: UInt16 = 4
 
     package enum KeyAck: Sendable {
         /// After a majority has it.
@@ -222,6 +231,12 @@ package struct BrokerSettings: Sendable {
         case serveBeforeNoop
         /// Followers vote although the owner still has its lease.
         case breakPromise
+        /// Reads see expiries that the log has not reached.
+        case readAheadOfLog
+        /// Commands on keys keep the time of their arrival while they wait.
+        case stampOnArrival
+        /// A node is ready while it replays its logs.
+        case ignoreReplay
     }
 
     package init(
@@ -259,6 +274,8 @@ extension BrokerSettings {
         guard let partition = group.partition else { return controlRaft }
         var raft = dataRaft
         raft.deferral = Int(partition.rawValue) < partitions ? .commits : .entries
+        // The budget of a turn is checked between two such batches.
+        raft.maxCommittedBytesPerReady = min(raft.maxCommittedBytesPerReady, 256 << 10)
         raft.leasePromise = leasePromise
         raft.breaksPromises = planted == .breakPromise
         return raft

@@ -49,8 +49,11 @@ package struct Outbox {
 package struct Envelope: Sendable {
     package let to: NodeID
     package let message: PeerMessage
+    /// What the broker has added to the link's count of waiting bytes. Whoever takes the message takes this off.
+    package let countedBytes: Int
 
-    init(_ to: NodeID, _ message: consuming PeerMessage) {
+    init(_ to: NodeID, _ message: consuming PeerMessage, countedBytes: Int = 0) {
+        self.countedBytes = countedBytes
         self.to = to
         self.message = message
     }
@@ -164,6 +167,8 @@ package enum BrokerEvent: Sendable {
     case placementApplied(epoch: UInt64, partitions: Int)
     case snapshotInstalled(GroupID, index: LogIndex)
     case replicaFaulty(GroupID)
+    /// Reported by the owner, because the script's client may not wait for its reply.
+    case scriptFlushed(PartitionID, ScriptFlush)
     /// The node's replica differs from those of a majority, which will replace it.
     case replicaOutvoted(GroupID, NodeID)
     /// The replicas of these nodes differ, and no majority says which of them are right.
@@ -193,6 +198,16 @@ package enum BrokerEvent: Sendable {
     /// This node's clock differs from the cluster's time by this much. Positive if it is ahead.
     case clockWrong(milliseconds: Int64)
     case clockRight
+
+    /// True if each shard notices the same thing, so that the node should report it from one of them only.
+    package var isSeenByAllShards: Bool {
+        switch self {
+        case .peerSuspected, .peerRecovered, .placementApplied, .recovered: true
+        default: false
+        }
+    }
+    /// Scheduled messages are due, but the partition has too many rooms to create theirs.
+    case scheduleBlocked(PartitionID)
 }
 
 /// Why a node was refused when it asked to join.

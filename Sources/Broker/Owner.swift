@@ -54,6 +54,10 @@ class Owner {
     var hasBatch: Bool { false }
     /// The number of entries under way, which delay the next one.
     var entriesUnderWay: UInt64 { replica.raft.uncommittedEntries() }
+    /// True if no entry may be proposed for now.
+    var isPaused: Bool { false }
+    /// Gives an entry its final form, just before it is proposed. Returns what was cut off as the next entry.
+    func finish(_ entry: inout [UInt8]) -> [UInt8]? { nil }
     func proposed(_ index: LogIndex, _ data: [UInt8]) {}
     func take(_ message: PublishStream) {}
     /// Writes an entry whose only purpose is to advance the log.
@@ -117,9 +121,11 @@ class Owner {
     /// Queues a complete entry behind those that already wait.
     final func enqueue(_ entry: [UInt8]) { queued.append(entry) }
     final var hasQueued: Bool { !queued.isEmpty }
+    /// The entry that will contain the last command gathered so far, unless Raft writes entries of its own first.
+    final var lastGatheredIndex: LogIndex { replica.raft.lastIndex + LogIndex(queued.count + (hasBatch ? 1 : 0)) }
 
     /// Call it before a command is gathered. An entry has the time of its first command, so it only takes further ones
-    /// for a moment. Otherwise a lock of 2 s that is taken at the end of a disk's stall of 1 s would live for 1 s.
+    /// for a moment. Otherwise a message from the end of a disk's stall of 1 s would expire 1 s too early.
     final func closeOldBatch() {
         if hasBatch, now - batchBegan <= Owner.gatheringTime { return }
         if let entry = takeBatch() { enqueue(entry) }
@@ -131,16 +137,16 @@ class Owner {
     /// This is group commit at the level of the log: while enough entries are under way, commands gather for the next
     /// one. A busy partition therefore writes a few large entries, and an idle one writes each command at once.
     final func propose() {
-        guard hasBatch || !queued.isEmpty, context.hold == nil else { return }
+        guard hasBatch || !queued.isEmpty, context.hold == nil, !isPaused else { return }
         if queued.isEmpty, entriesUnderWay >= context.settings.entriesInFlight { return }
         if let batch = takeBatch() { queued.append(batch) }
-        while let data = queued.first {
+        while !isPaused, var data = queued.popFirst() {
+            if let rest = finish(&data) { queued.prepend(rest) }
             switch replica.raft.propose(data) {
             case .accepted(_, let index):
                 context.counters.entriesProposed += 1
                 proposed(index, data)
-                queued.removeFirst()
-            case .notLeader, .busy: return
+            case .notLeader, .busy: return queued.prepend(data)
             }
         }
     }

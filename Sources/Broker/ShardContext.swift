@@ -30,6 +30,7 @@ final class ShardContext {
     var seen = NodesSeen()
     /// The other nodes, sorted by id.
     var peers: [Peer]
+    private var links: [(node: NodeID, waiting: any SharedCount)] = []
     /// The logs whose ends may be missing on this node's disk, until they have caught up with their leaders.
     var doubt: LogDoubt
     /// The condition of this node's disk.
@@ -47,8 +48,10 @@ final class ShardContext {
     /// Relays with unsent commands, and replicas with pending work.
     var markedRelays: [Relay] = []
     var markedReplicas: [Replica] = []
-    /// The number of commands in the streams of all relays.
-    var commandsUnderWay = 0
+    /// Replicas that could not apply anything because this turn's budget was used up.
+    var skippedReplicas: [Replica] = []
+    /// Relays that wait for room in a link, in the order in which they get it.
+    private var waitingRelays: [Relay] = []
     /// When the next chunk of a snapshot may be sent.
     private(set) var transferDue = Instant.zero
     var busyNames: BusyNames
@@ -71,12 +74,16 @@ final class ShardContext {
     }
 
     init(settings: BrokerSettings, now: Instant, wall: Timestamp) {
+        precondition(settings.shards <= ShardSet.capacity, "too many shards")
         self.settings = settings
         shared = settings.shared
         self.now = now
         begunAt = now
         self.wall = wall
         hub = Hub(settings: settings.hub, now: now)
+        hub.backlog = Backlog(limit: Backlog.Amount(commands: settings.pendingPublishes, bytes: settings.pendingBytes))
+        // A publish that is retried before the first tick needs its author, or its idempotency key is not found.
+        hub.hasFeatureLevel4 = settings.agreedFeatureLevel >= 4
         random = Xoshiro256(seed: settings.seed)
         busyNames = BusyNames(seed: ~settings.seed)
         // Older members do not understand such votes.
@@ -87,11 +94,18 @@ final class ShardContext {
     // MARK: Messages
 
     func send(_ message: PeerMessage, to node: NodeID) {
-        if node == settings.node {
-            router.receive(message, from: node)
-        } else {
-            outbox.peers.append(Envelope(node, message))
+        guard node != settings.node else { return router.receive(message, from: node) }
+        guard let link = link(to: node) else { return outbox.peers.append(Envelope(node, message)) }
+        let bytes = message.payloadBytes
+        switch settings.link.judge(message, bytes: bytes, behind: link.value, featureLevel: control.featureLevel) {
+        case .send:
+            let counted = bytes < settings.link.smallPayload ? 0 : bytes
+            if counted > 0 { link.add(counted) }
+            return outbox.peers.append(Envelope(node, message, countedBytes: counted))
+        case .replace(let notice): outbox.peers.append(Envelope(node, notice))
+        case .drop: break
         }
+        counters.messagesShed += 1
     }
 
     func post(_ message: ShardMessage, to shard: Int) {
@@ -116,6 +130,40 @@ final class ShardContext {
 
     func broadcast(_ message: PeerMessage) {
         for peer in peers where peer.isUp { outbox.peers.append(Envelope(peer.id, message)) }
+    }
+
+    // MARK: Links
+
+    private func link(to node: NodeID) -> (any SharedCount)? {
+        links.indices.first { links[$0].node == node }.map { links[$0].waiting }
+    }
+
+    func watchLink(to node: NodeID, waiting: (any SharedCount)?) {
+        links.removeAll { $0.node == node }
+        if let waiting { links.append((node, waiting)) }
+    }
+
+    /// The bytes that all shards have sent to the node, and that the network has not taken yet.
+    func bytesWaiting(for node: NodeID) -> Int { link(to: node)?.value ?? 0 }
+
+    /// The nodes whose links have no room for the entries of this leader.
+    func congestedPeers(of replica: Replica) -> [NodeID] {
+        links.compactMap { node, waiting in
+            let bytes = waiting.value
+            guard bytes > settings.link.entries else { return nil }
+            return bytes > settings.link.reserve || replica.raft.hasEntriesInFlight(to: node) ? node : nil
+        }
+    }
+
+    func waitForLink(_ relay: Relay) {
+        if !waitingRelays.contains(where: { $0 === relay }) { waitingRelays.append(relay) }
+    }
+
+    /// Lets the waiting relays try again before all others. The first one goes last, so that each gets its turn.
+    func retryWaitingRelays() {
+        guard let first = waitingRelays.first else { return }
+        markedRelays.insert(contentsOf: waitingRelays.dropFirst() + [first], at: 0)
+        waitingRelays.removeAll(keepingCapacity: true)
     }
 
     // MARK: Disk
@@ -164,15 +212,16 @@ final class ShardContext {
         return node != settings.node && now - max(heard, begunAt) > settings.presenceGrace
     }
 
-    /// Returns the voter with the longest log among the nodes that can take over. Nodes whose link is new are used only
-    /// if there is no other.
+    /// Returns the voter with the longest log among the nodes that can take over. Nodes that are replaying, or whose
+    /// link is new, are used only if there is no other.
     func successor(of replica: Replica) -> RaftStatus.Peer? {
         let willing = replica.raft.status().peers.filter { progress in
             replica.raft.membership.isVoter(progress.id)
                 && peers.contains { $0.id == progress.id && $0.mayTakeOver }
         }
-        let settled = willing.filter { progress in peers.contains { $0.id == progress.id && hasSettledIn($0) } }
-        return (settled.isEmpty ? willing : settled).max { $0.match < $1.match }
+        let current = willing.filter { !replica.isReplaying(at: $0.id) }
+        let settled = current.filter { progress in peers.contains { $0.id == progress.id && hasSettledIn($0) } }
+        return [settled, current, willing].first { !$0.isEmpty }?.max { $0.match < $1.match }
     }
 
     func hasSettledIn(_ peer: Peer) -> Bool { now - peer.upSince >= settings.settleIn }

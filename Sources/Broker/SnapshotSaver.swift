@@ -1,3 +1,4 @@
+import Hubs
 import Keys
 import PeerProtocol
 import Primitives
@@ -16,19 +17,25 @@ final class SnapshotSaver {
     /// Bytes of the entries applied since the last snapshot began, and of those before it while it is being saved.
     private var bytesSince = 0
     private var bytesBeingSaved = 0
+    /// The work of the scripts and long commands applied since the last snapshot began, in visits of elements.
+    private var effortSince = 0
     /// When the last snapshot began, or this replica was created.
     private var savedAt: Instant
     /// The version and the size of the keys at that time.
     private var savedKeyVersion: UInt64 = 0
     private var savedKeyBytes: Int
+    /// The rooms' `bytesBelowFloor` at that time.
+    private var savedBelowFloor = 0
     /// The size of the last snapshot, and that of its keys in memory. Streams can be five times as large in a snapshot.
     private var lastSizes = (snapshot: 0, keys: 0)
     /// The size of a leader's snapshot that is being decoded.
     var incomingBytes = 0
 
     private var keyBytes: Int? { replica.keyOwner?.withState { $0.keyspace.keyBytes } }
-    /// A snapshot contains the tables of keyed rooms, too.
-    private var tableBytes: Int { replica.roomOwner?.withState { $0.tableBytes } ?? 0 }
+    /// A snapshot of rooms contains their tables and scheduled messages, too.
+    private var roomBytes: Int {
+        replica.roomOwner?.withState { $0.tableBytes + $0.scheduledBytes + $0.roomCount * 64 } ?? 0
+    }
 
     init(_ replica: Replica, lastIndex: LogIndex, _ context: ShardContext) {
         self.replica = replica
@@ -40,6 +47,14 @@ final class SnapshotSaver {
 
     /// Counts applied rather than appended entries, so that a restart counts those that it applies again.
     func noteApplied(bytes: Int) { bytesSince += bytes }
+
+    func noteApplied(effort: Int) { effortSince += effort }
+
+    /// True if a restart would spend a second or more on commands that are short in the log, such as scripts. Large
+    /// keyspaces wait for a second per 32 MB, so that their snapshots cost less than the commands do.
+    private var isReplayLong: Bool {
+        effortSince >= 1000 * SlowCommand.effortPerMillisecond && effortSince >= (keyBytes ?? 0) / 8
+    }
 
     /// The state machine has been loaded from a snapshot of this size.
     func noteLoaded(bytes: Int) { lastSizes = (bytes, keyBytes ?? 0) }
@@ -58,6 +73,7 @@ final class SnapshotSaver {
     func noteReplaced(at index: LogIndex) {
         lastIndex = index
         bytesSince = 0
+        effortSince = 0
         savedKeyBytes = keyBytes ?? 0
         noteLoaded(bytes: incomingBytes)
     }
@@ -70,6 +86,7 @@ final class SnapshotSaver {
             isSavedToDrop = true
             return save()
         }
+        if behind > 0, isReplayLong || relievesFullDisk { return save() }
         guard behind > 0, behind >= context.settings.snapshotEntries || bytesSince >= context.settings.snapshotBytes
         else { return }
         // A snapshot contains all keys, so it waits until the log has grown by the size of the keys at the last
@@ -78,8 +95,16 @@ final class SnapshotSaver {
         if let bytes = keyBytes, bytesSince < max(context.settings.keySnapshotBytes, min(bytes, savedKeyBytes)) {
             return
         }
-        guard bytesSince >= tableBytes / 2 else { return }
+        guard bytesSince >= roomBytes / 2 else { return }
         save()
+    }
+
+    /// True if the disk is full and a snapshot frees more than it writes. It must not wait, or a sweep would copy
+    /// retained messages until the reserve is used up.
+    private var relievesFullDisk: Bool {
+        guard context.disk == .full, let owner = replica.roomOwner else { return false }
+        let (floor, belowFloor) = owner.withState { ($0.logFloor, $0.bytesBelowFloor) }
+        return floor > replica.raft.firstIndex && belowFloor - savedBelowFloor >= max(4 << 20, roomBytes)
     }
 
     /// True if the log contains expired data that a snapshot would free. With little traffic, the regular snapshots
@@ -89,8 +114,14 @@ final class SnapshotSaver {
         case .control: return false
         case .rooms(let owner):
             let (format, floor) = owner.withState { ($0.format, $0.logFloor) }
-            return format >= PartitionState.endingFormat && floor > replica.raft.firstIndex
-                && context.now - savedAt >= context.settings.cleanup * UInt64(1 + tableBytes >> 24)
+            guard format >= PartitionState.endingFormat, floor > replica.raft.firstIndex,
+                context.hub.budget.allows(.cleanup)
+            else { return false }
+            // A snapshot that writes more than it frees waits, the longer the larger it is. Scheduled messages count
+            // four times, because they may rest for months.
+            let (freed, scheduled) = owner.withState { ($0.bytesBelowFloor - savedBelowFloor, $0.scheduledBytes) }
+            let rounds = freed >= roomBytes ? 1 : 1 + (roomBytes + 3 * scheduled) >> 20
+            return context.now - savedAt >= context.settings.cleanup * UInt64(rounds)
         case .keys(let owner):
             // Each snapshot writes all keys, so the more there are, the less often it is taken.
             let (version, bytes) = owner.withState { ($0.keyspace.version, $0.keyspace.keyBytes) }
@@ -108,7 +139,13 @@ final class SnapshotSaver {
         savedAt = context.now
         savedKeyVersion = replica.keyOwner?.withState { $0.keyspace.version } ?? 0
         savedKeyBytes = keyBytes ?? 0
+        replica.roomOwner?.withState { rooms in
+            savedBelowFloor = rooms.bytesBelowFloor
+            // While another thread encodes the state, the next entry has to copy its lists.
+            context.hub.budget.spend((rooms.roomCount + rooms.scheduledCount) / 8, on: .cleanup)
+        }
         bytesBeingSaved = bytesSince
+        effortSince = 0
         bytesSince = 0
         let descriptor = SnapshotDescriptor(index: applied, term: term, membership: replica.raft.membership)
         context.outbox.storage.append(

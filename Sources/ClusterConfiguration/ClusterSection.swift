@@ -27,6 +27,8 @@ extension ClusterConfiguration {
         package var replaceAfter = Interval.seconds(600)
         /// Maximum number of partitions that an event loop copies from or to other nodes at the same time.
         package var parallelSyncs = 1
+        /// The most replicas that all shards of a node fill at the same time. 0: only the limit of each shard holds.
+        package var parallelSyncsPerNode = 0
         /// Minimum time between the starts of two copies that an event loop receives.
         package var syncInterval = Interval.milliseconds(500)
         /// Maximum bytes per second that an event loop sends for copies.
@@ -63,6 +65,8 @@ extension ClusterConfiguration {
         case automatic
         /// 1...256.
         case count(Int)
+
+        package static let max = 256
     }
 
     /// `[[node]]`: one node of the cluster.
@@ -172,6 +176,12 @@ extension ClusterConfiguration.Cluster {
                 + "outage should not move data."
         ),
         .integer(
+            "parallel_syncs_per_node",
+            \.parallelSyncsPerNode,
+            0...1024,
+            "New replicas that all shards of a node fill at the same time; 0: only parallel_syncs holds."
+        ),
+        .integer(
             "parallel_syncs",
             \.parallelSyncs,
             1...64,
@@ -241,7 +251,8 @@ extension Setting<ClusterConfiguration.Cluster> {
         assign: { node, section in
             switch node {
             case .string("auto"): section.threads = .automatic
-            case .integer(let count) where (1...256).contains(count): section.threads = .count(count)
+            case .integer(let count) where (1...ClusterConfiguration.ThreadCount.max).contains(count):
+                section.threads = .count(count)
             default: return Refusal(reason: "must be \"auto\" or 1...256")
             }
             return nil

@@ -14,7 +14,7 @@ extension ClusterConfiguration {
         "VENCEJO_CHANGES", "VENCEJO_CHAOS_SECONDS", "VENCEJO_LUA_PROGRAMS", "VENCEJO_PREVIOUS",
         "VENCEJO_PYTHON", "VENCEJO_RAFT_SEEDS", "VENCEJO_REWRITE", "VENCEJO_ROOMS", "VENCEJO_SANITIZER_SECONDS",
         "VENCEJO_SEED", "VENCEJO_SIMULATION_SEEDS", "VENCEJO_TEST_KEEP", "VENCEJO_TEST_PORT", "VENCEJO_TEST_SECONDS",
-        "VENCEJO_THOROUGH", "VENCEJO_UPDATE_ANSWERS", "VENCEJO_UPDATE_DOCS",
+        "VENCEJO_TEST_SHARDS", "VENCEJO_THOROUGH", "VENCEJO_UPDATE_ANSWERS", "VENCEJO_UPDATE_DOCS",
     ]
 
     /// Who loads a configuration.
@@ -101,7 +101,7 @@ extension ClusterConfiguration {
                     SectionBinding.all.map { "[\($0.name)]" }
                     + ["[[node]]", "[[namespace]]", "[[role]]", "[[webhook]]", "[[mirror]]", "[[key_category]]"]
                     + ["[heartbeat.<name>]"]
-                problems.add(member.key, value: member.value, "unknown key; there are \(known.joined(separator: ", "))")
+                problems.add(member.key, "unknown key; there are \(known.joined(separator: ", "))")
             }
         }
         for index in nodes.indices where nodes[index].bind.isEmpty { nodes[index].bind = nodes[index].host }

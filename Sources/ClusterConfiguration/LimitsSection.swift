@@ -11,6 +11,12 @@ extension ClusterConfiguration {
         /// New WebSockets of a node, and publications of a user at a node, per second. 0: any number.
         package var upgradesPerSecond = 0
         package var publishesPerUser = 0
+        /// New WebSockets and publications of an address at a node, per second. 0: any number.
+        package var upgradesPerAddress = 0
+        package var publishesPerAddress = 0
+        /// WebSockets of a user, and publications per second, in the whole cluster. 0: any number.
+        package var clusterConnectionsPerUser = 0
+        package var clusterPublishesPerUser = 0
         /// If more than this share of them is used, new clients are redirected to nodes with room. 0 turns redirects
         /// off.
         package var redirectAbove = 0.0
@@ -33,6 +39,11 @@ extension ClusterConfiguration {
         package var subscriptions = 2_000_000
         /// Maximum number of rooms with state per partition.
         package var roomsPerPartition = 65_536
+        /// Stored rooms that one user may create in a partition, and named cursors in a room. 0: any number.
+        package var roomsPerUser = 0
+        package var cursorsPerUser = 0
+        /// Bytes of undelivered messages that a room keeps for a webhook, even beyond its retention.
+        package var webhookBacklog = 256 << 20
         /// Maximum bytes of the head of an HTTP request.
         package var httpHead = 16 << 10
         /// Maximum bytes of the body of an HTTP request.
@@ -51,6 +62,8 @@ extension ClusterConfiguration {
         package var historyPage = 300
         /// Maximum number of unacknowledged publishes of all clients of a node.
         package var pendingPublishes = 65_536
+        /// Maximum bytes of them. 0 follows the node's memory.
+        package var pendingBytes = 0
         /// Maximum number of producers that are remembered per room.
         package var producersPerRoom = 1024
         /// How long the message ids of producers are remembered.
@@ -94,6 +107,30 @@ extension ClusterConfiguration.Limits {
             \.publishesPerUser,
             0...1_000_000,
             "Publications of one user per second and node, from all connections together; 0: any number."
+        ),
+        .integer(
+            "upgrades_per_address",
+            \.upgradesPerAddress,
+            0...1_000_000,
+            "New WebSockets of one address per second and node; 0: any number."
+        ),
+        .integer(
+            "publishes_per_address",
+            \.publishesPerAddress,
+            0...1_000_000,
+            "Publications of one address per second and node, without those with the API key; 0: any number."
+        ),
+        .integer(
+            "cluster_connections_per_user",
+            \.clusterConnectionsPerUser,
+            0...1_000_000,
+            "WebSockets of one user in the whole cluster; 0: any number."
+        ),
+        .integer(
+            "cluster_publishes_per_user",
+            \.clusterPublishesPerUser,
+            0...1_000_000,
+            "Publications of one user per second in the whole cluster; 0: any number."
         ),
         .number(
             "redirect_above",
@@ -149,6 +186,25 @@ extension ClusterConfiguration.Limits {
             16...10_000_000,
             "Rooms with state in one partition; beyond it a publish to a new room is refused."
         ),
+        .integer(
+            "rooms_per_user",
+            \.roomsPerUser,
+            0...10_000_000,
+            "Stored rooms that one user may create in one partition; 0: any number."
+        ),
+        .integer(
+            "cursors_per_user",
+            \.cursorsPerUser,
+            0...10_000,
+            "Named cursors that one user may create in one room; 0: any number."
+        ),
+        .size(
+            "webhook_backlog",
+            \.webhookBacklog,
+            (4 << 10)...(1 << 40),
+            zero: "only what retention keeps",
+            "Undelivered messages that a room keeps for a webhook, even beyond its retention."
+        ),
         .size("http_head", \.httpHead, 1024...(1 << 20), "Head of an HTTP request; a larger one gets 431."),
         .size("http_body", \.httpBody, 1024...(64 << 20), "Body of an HTTP request; a larger one gets 413."),
         .duration(
@@ -191,6 +247,13 @@ extension ClusterConfiguration.Limits {
             \.pendingPublishes,
             1...10_000_000,
             "Publishes of a whole node that wait for their acknowledgement; beyond it a publish is refused for now."
+        ),
+        .size(
+            "pending_bytes",
+            \.pendingBytes,
+            (1 << 20)...(1 << 36),
+            zero: "a sixteenth of the node's memory, at most 1 GiB",
+            "Bytes of these publishes. Clients are read more slowly long before it is reached."
         ),
         .integer("producers_per_room", \.producersPerRoom, 1...1_000_000, "Idempotent producers remembered per room."),
         .duration(

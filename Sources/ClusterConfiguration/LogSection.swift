@@ -16,8 +16,15 @@ extension ClusterConfiguration {
         package var snapshotEveryEntries = 10_000
         /// Bytes of the newest messages of a partition that are kept in memory.
         package var tailRingBytes = 4 << 20
+        /// Bytes of the logs of all partitions that are kept in memory. 0 follows the node's memory.
+        package var cacheSize = 0
         /// Stored publishes are refused if the volume has fewer free bytes than this.
         package var minFreeDisk = 256 << 20
+        /// How often the replicas read and compare their whole logs.
+        package var scrubInterval = Interval.seconds(24 * 3600)
+        /// Bytes of log that a node keeps only for the next incremental backup, and for how long after a backup.
+        package var backupHoldSize = 1 << 30
+        package var backupHoldTime = Interval.seconds(25 * 3600)
 
         package init() {}
     }
@@ -120,11 +127,38 @@ extension ClusterConfiguration.Log {
             "Newest entries of each partition kept in memory for fan-out and resumes; at least max_size."
         ),
         .size(
+            "cache_size",
+            \.cacheSize,
+            (8 << 20)...(1 << 40),
+            zero: "a quarter of the node's memory",
+            "Most that a node keeps in memory of the logs of all partitions; it lowers tail_ring_bytes if necessary."
+        ),
+        .size(
             "min_free_disk",
             \.minFreeDisk,
             (1 << 20)...(1 << 44),
             zero: "not watched",
             "Below this the node refuses guaranteed publishes and reports it, rather than filling the disk."
+        ),
+        .duration(
+            "scrub_interval",
+            \.scrubInterval,
+            .seconds(60)...(.seconds(365 * 24 * 3600)),
+            "How often the replicas read and compare their whole logs. New entries are compared within minutes."
+        ),
+        .size(
+            "backup_hold_size",
+            \.backupHoldSize,
+            (1 << 20)...(1 << 44),
+            zero: "no log is held",
+            "Disk space per node for the log since the last backup, so that every moment in between can be restored."
+        ),
+        .duration(
+            "backup_hold_time",
+            \.backupHoldTime,
+            ClusterConfiguration.Retention.timeRange,
+            zero: "no log is held",
+            "How long after a backup the log is held for the next one."
         ),
     ]
 }

@@ -15,6 +15,8 @@ import Rooms
 /// Confined to one thread.
 package final class Hub {
     package internal(set) var settings: HubSettings
+    /// For the whole shard: its broker and its edge spend from it, too.
+    package let budget: WorkBudget
     /// The events for client connections, in order.
     package var directives: [EdgeDirective] = []
     /// The requests to relays, in order, each with the shard of the partition's relay.
@@ -22,17 +24,30 @@ package final class Hub {
     /// Gaps that subscribers were told about.
     package private(set) var gapsAnnounced: UInt64 = 0
 
+    /// Whoever answers the requests keeps it up to date.
+    package var backlog = Backlog()
+    /// The publishes of this turn, which no relay has counted yet.
+    private var coming = Backlog.Amount()
+    /// Best-effort publishes whose answers are delayed to slow their clients down, and until when at most.
+    private var paced: [RequestToken] = []
+    private var pacedUntil = Instant.zero
+    private static let pace = Interval.milliseconds(200)
+    private static let unstored = PublishOutcome.appended(Position(epoch: 0, offset: 0))
+
     /// Whoever answers the requests knows `RoomOrder`s and tables.
     package var mayOrder = false
+    /// Whoever answers the requests knows `Author`s and `CursorDetails`.
+    package var hasFeatureLevel4 = false
 
     private(set) var now: Instant
-    var table = SessionTable()
+    var table: SessionTable
     var fetches: [UInt64: FetchPurpose] = [:]
     /// Subscriptions whose consumers' positions are not stored yet. They are looked at on each tick.
     var storing: [StoringCursor] = []
     private var lastToken: UInt64 = 0
-    /// Sessions whose connections have ended, and that leave their many rooms a few at each tick.
-    private var closing: [SessionID] = []
+    /// Sessions whose connections have ended, and that have not left all their rooms yet.
+    private var closing: Set<SessionID> = []
+    private var pages = PageRequests()
     /// See `beginTurn`.
     private(set) var turn: UInt64 = 1
     /// Subscriptions that begin in the next turn.
@@ -51,6 +66,8 @@ package final class Hub {
     var followed: [UInt64: RoomName] = [:]
     /// The answers to reads of keys that the node has made itself, with the numbers of their requests.
     package var ownReads: [(number: UInt64, result: Result<KeyOutcome, RequestError>)] = []
+    /// The numbers of the broker's own counted publishes that were answered. The broker takes them.
+    package var ownPublishes: [UInt64] = []
 
     /// Nil unless the rooms are still in Redis, or may be.
     var detour: Detour?
@@ -65,6 +82,8 @@ package final class Hub {
 
     package init(settings: HubSettings, now: Instant) {
         self.settings = settings
+        table = SessionTable(nodeSubscriptions: settings.nodeSubscriptions)
+        budget = WorkBudget(limit: settings.workLimit)
         self.now = now
     }
 
@@ -77,6 +96,11 @@ package final class Hub {
     /// message may only join the list afterwards.
     package func beginTurn() {
         turn += 1
+        coming = Backlog.Amount()
+        if !paced.isEmpty, !isBackedUp || pacedUntil <= now {
+            for token in paced { directives.append(.published(token, .success(Hub.unstored))) }
+            paced.removeAll()
+        }
         if !beginLater.isEmpty {
             let waiting = beginLater
             beginLater.removeAll()
@@ -90,11 +114,13 @@ package final class Hub {
             }
         }
         if !classChanges.isEmpty { changeClasses() }
+        budget.resume()
     }
 
     /// Fails subscriptions that have waited too long for an owner, and repeats failed reads. Call it about every 10 ms.
     package func tick() {
-        if let session = closing.first, windUp(session) { closing.removeFirst() }
+        budget.renewForTick()
+        budget.resume()
         tellCounts()
         if !renewals.isEmpty, renewalsEnd <= now { renewals.removeAll() }
         for (token, pattern) in patterns.takeOverdue(at: now) { directives.append(.patternSubscribed(token, pattern)) }
@@ -116,6 +142,7 @@ package final class Hub {
         case .published(let token, let result) where token.session == .node:
             detourWork.outcomes.append((token.command, result))
         case .published(let token, let result): directives.append(.published(token, result))
+        case .received(let token, _) where token.session == .node: ownPublishes.append(token.command)
         case .received(let token, let result): directives.append(.received(token, result))
         case .keys(let token, let result) where token.session == .node: ownReads.append((token.command, result))
         case .keys(let token, let result): directives.append(.keys(token, result))
@@ -124,11 +151,18 @@ package final class Hub {
         case .patternPublications(let room, let publications):
             for publication in publications { directives.append(.patternMessage(room, publication)) }
         case .registered(let room, let head, let live, let former): register(room, head, live: live, former: former)
+        case .fetched(let token, let room, .success(let reply)) where takesOrders && !reply.publications.isEmpty:
+            // Later messages may overtake such a page, as they do on the links between nodes.
+            budget.perform(.replies) { [unowned self] _ in
+                fetched(token, room, .success(reply))
+                return WorkBudget.units(replying: reply.publications)
+            }
         case .fetched(let token, let room, let result): fetched(token, room, result)
         case .resumed(let room, let epoch, let next): resume(room, epoch, next)
         case .roomReset(let room): reset(room)
         case .counted(let token): counted(token)
-        case .channelReply(let token, let partition, let result): gather(token, partition, result)
+        case .channelReply(let token, let partition, let result):
+            if let request = pages[token] { answer(request, token, result) } else { gather(token, partition, result) }
         case .presenceChanged(let room, let serial, let events): presenceChanged(room, serial: serial, events)
         case .presenceListed(let serial, let members):
             if followed[serial] != nil { directives.append(.roster(serial, members.map { .joined($0) })) }
@@ -146,26 +180,41 @@ package final class Hub {
         return lastToken
     }
 
+    func supported(_ author: Author) -> Author { hasFeatureLevel4 ? author : .unknown }
+
     func noteGap() { gapsAnnounced += 1 }
 
     // MARK: Sessions
 
     /// Opens a session for a client connection. Returns nil at the limit.
-    package func openSession() -> SessionID? { table.open(limit: settings.maxSessions) }
+    package func openSession() -> SessionID? {
+        // Closed connections must not keep new ones out.
+        if table.openSessions >= settings.maxSessions { _ = budget.runNext(.departures) }
+        return table.open(limit: settings.maxSessions)
+    }
 
     package func closeSession(_ session: SessionID) {
-        guard table.isOpen(session), !closing.contains(session) else { return }
-        if !windUp(session) { closing.append(session) }
+        guard table.isOpen(session), closing.insert(session).inserted else { return }
+        windUp(session)
     }
 
-    /// Takes the session out of some of its rooms, and returns whether it is closed. A Redis client may be in 100,000,
-    /// and leaving them all in one turn would take so long that other nodes suspect this one.
-    private func windUp(_ session: SessionID) -> Bool {
-        for room in table.rooms(of: session.slot, atMost: 512) { remove(session.slot, room) }
-        guard table.subscriptionCount(of: session.slot) == 0 else { return false }
-        table.close(session)
-        return true
+    /// Takes the session out of its rooms, a few at a time. A Redis client may be in 100,000, and thousands of
+    /// connections may end at once.
+    private func windUp(_ session: SessionID) {
+        budget.perform(.departures) { [unowned self] _ in
+            let rooms = table.rooms(of: session.slot, atMost: 512)
+            for room in rooms { remove(session.slot, room) }
+            if table.subscriptionCount(of: session.slot) > 0 {
+                windUp(session)
+            } else {
+                table.close(session)
+                closing.remove(session)
+            }
+            return 2 * rooms.count
+        }
     }
+
+    package func perform(_ share: WorkBudget.Share, _ job: @escaping WorkBudget.Job) { budget.perform(share, job) }
 
     package var sessionCount: Int { table.openSessions }
     package var roomCount: Int { table.roomCount }
@@ -180,34 +229,46 @@ package final class Hub {
 
     // MARK: Publish
 
+    /// True if clients should wait for the answer to one request before their next one is read.
+    package var isBackedUp: Bool { backlog.isBackedUp(with: coming) }
+
     /// Answered by `.published`. `body` is an encoded `MessageBody`.
     package func publish(
         _ token: RequestToken,
         room: RoomName,
         body: ArraySlice<UInt8>,
         producer: ProducerStamp? = nil,
-        idempotencyKey: ArraySlice<UInt8> = []
+        idempotencyKey: ArraySlice<UInt8> = [],
+        author: Author = .unknown
     ) {
         let policy = policy(for: room)
-        guard policy.deliveryClass.isLogged else {
-            let partition = settings.map.partition(of: room)
-            ask(.announce(partition, room, body: stamped(body, policy)), partition)
-            directives.append(.published(token, .success(.appended(Position(epoch: 0, offset: 0)))))
-            return
-        }
+        guard policy.deliveryClass.isLogged else { return announce(token, room, stamped(body, policy)) }
         let command = PublishCommand(
             room: room,
             producer: producer,
             idempotencyKey: idempotencyKey,
-            body: stamped(body, policy)
+            body: stamped(body, policy),
+            author: supported(author)
         )
         send(command.encoded(), to: room, token)
+    }
+
+    /// No owner answers a best-effort message, so the hub does.
+    private func announce(_ token: RequestToken, _ room: RoomName, _ body: ArraySlice<UInt8>) {
+        guard !backlog.isOutOfMemory else { return directives.append(.published(token, .failure(.busy))) }
+        let partition = settings.map.partition(of: room)
+        ask(.announce(partition, room, body: body), partition)
+        coming.bytes += body.count
+        guard isBackedUp || !paced.isEmpty else { return directives.append(.published(token, .success(Hub.unstored))) }
+        if paced.isEmpty { pacedUntil = now + Hub.pace }
+        paced.append(token)
     }
 
     /// Like `publish`, but answered by `.received` with the number of subscribers that the message was sent to.
     package func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) {
         guard stores(room) else {
             let partition = settings.map.partition(of: room)
+            let body = stamped(body, policy(for: room))
             ask(.announceCounted(hub: settings.shard, token, partition, room, body: body), partition)
             return
         }
@@ -230,6 +291,7 @@ package final class Hub {
         case .schedule(let room, var message, let delay):
             guard stores(room) else { return refuse(.notStored) }
             message.body = Array(stamped(message.body[...], policy(for: room)))
+            message.author = supported(message.author)
             order = .schedule(room, message, delay: delay)
         }
         send(order.encoded(), to: order.room, token)
@@ -246,13 +308,46 @@ package final class Hub {
     /// Sets or removes a key of a room's table. Answered by `.published`.
     package func change(_ token: RequestToken, _ command: PublishCommand) {
         if let error = tableRefusal(command.room) { return directives.append(.published(token, .failure(error))) }
+        var command = command
+        command.author = supported(command.author)
         send(command.encoded(), to: command.room, token)
     }
 
     /// Answered by `.channels`.
     package func table(_ token: RequestToken, query: TableQuery) {
         if let error = tableRefusal(query.room) { return directives.append(.channels(token, .failure(error))) }
-        channels(token, query: .table(query))
+        guard query.limit > 1 else { return channels(token, query: .table(query)) }
+        let partition = settings.map.partition(of: query.room)
+        guard pages.add(token, query, partition) else { return directives.append(.channels(token, .failure(.busy))) }
+        askForPage(partition)
+    }
+
+    private func askForPage(_ partition: PartitionID) {
+        let number = nextToken()
+        guard let query = pages.next(to: partition, number: number) else { return }
+        ask(.channelQuery(hub: settings.shard, token: number, partition, .table(query)), partition)
+    }
+
+    private func answer(_ request: PageRequests.Request, _ number: UInt64, _ result: Result<ChannelReply, RequestError>)
+    {
+        var (askers, units) = (request.askers, 1)
+        if case .success(.table(let page)) = result {
+            units = WorkBudget.units(replying: page.publications)
+        } else {
+            // Those behind the request would otherwise wait for one timeout after the other.
+            askers += pages.takeWaiting(for: request.partition)
+        }
+        for asker in askers {
+            budget.perform(.replies) { [unowned self, units] _ in
+                directives.append(.channels(asker, result))
+                return units
+            }
+        }
+        budget.perform(.replies) { [unowned self] _ in
+            pages.finish(number)
+            askForPage(request.partition)
+            return 0
+        }
     }
 
     private func tableRefusal(_ room: RoomName) -> RequestError? {
@@ -270,6 +365,7 @@ package final class Hub {
     /// Sends a command to the log of the room's partition.
     private func send(_ command: [UInt8], to room: RoomName, _ token: RequestToken, isCounted: Bool = false) {
         let partition = settings.map.partition(of: room)
+        coming = Backlog.Amount(commands: coming.commands + 1, bytes: coming.bytes + command.count)
         let request = RoomRequest.publish(
             hub: settings.shard,
             token,

@@ -13,12 +13,16 @@ package struct HubSettings: Sendable {
     package var maxSessions = 100_000
     /// The limit for realtime clients. Redis clients have `RESPSettings.subscriptions`.
     package var subscriptionsPerSession = 128
-    /// The limit for the subscriptions of all sessions together.
+    /// The limit for the subscriptions of all sessions of the node.
     package var maxSubscriptions = 2_000_000
+    /// Counts them. Nil if the hub is on its own.
+    package var nodeSubscriptions: (any BoundedCount)?
     /// The limit for the number of different patterns.
     package var maxPatterns = 1000
     /// The most messages in one reply.
     package var historyLimit = 1000
+    /// The units of each share of the shard's `WorkBudget`.
+    package var workLimit = 1024
     package var requestTimeout = Interval.seconds(10)
     /// The time limit for a realtime client's subscribe. It is longer than a failover, but below 5 s, when SDKs give up
     /// the whole connection.

@@ -1,5 +1,6 @@
 import Broker
 import EventLoops
+import Hubs
 import LogStorage
 import NIOCore
 
@@ -18,7 +19,11 @@ struct BrokerShards: Sendable {
                 shard: shard.index,
                 shards: loops.count
             )
+            settings.nodeSyncs = node.setup.usage.syncs
+            settings.nodeComparers = node.setup.usage.comparers
+            settings.hub.nodeSubscriptions = node.setup.usage.subscriptions
             settings.publishesByItself = !node.setup.showsBackup
+            if node.setup.showsBackup { settings.lifecycleRoom = nil }
             settings.doubt = node.storage.directory.record.doubt
             // A group that is missing in an old copy may have been there later.
             settings.hasLostRecords = node.storage.hasLostRecords || settings.doubt == .all

@@ -78,6 +78,9 @@ final class ClientTokens: Sendable {
         }
     }
 
+    /// Usable keys have come from the address.
+    var hasFetched: Bool { fetched.withLock { $0 != nil } }
+
     /// Gets the keys before the first clients come, if they are at an address. Returns after 5 seconds at the latest.
     func fetchFirst(_ live: LiveSettings, _ shard: Shard?, _ logger: Logger) async throws {
         guard let url = HTTPURL(live.current.auth.tokenKeys), let shard else {
@@ -118,7 +121,8 @@ final class ClientTokens: Sendable {
 extension HTTPClient.Response {
     fileprivate func text() throws -> String {
         guard status == 200 else {
-            let redirect = location.map { ", a redirect to \($0.prefix(200)), which is not followed" } ?? ""
+            let redirect =
+                location.map { ", a redirect to \(URLSecrets.hidden(in: $0).prefix(200)), which is not followed" } ?? ""
             throw HTTPClient.Failure("the address has answered \(status)\(redirect)")
         }
         return try ClusterConfiguration.decodeText(body, from: "the answer")
@@ -143,7 +147,7 @@ extension ClusterConfiguration.Auth {
                 roles: tokenRoles
             )
         } catch {
-            throw .tokens("auth.token_keys: \(tokenKeys): \(error)")
+            throw .tokens("auth.token_keys: \(URLSecrets.hidden(inAny: tokenKeys)): \(error)")
         }
     }
 }

@@ -19,6 +19,10 @@ extension LogSettings {
         walFileSize = configuration.log.walFileSize
         mergeLimit = configuration.log.segmentSize
         commitDelay = configuration.log.commitDelay
+        let memory = MemoryBudget(configuration)
+        walPlainBytes = memory.walFileBytes
+        sealedFileLimit = memory.sealedFiles
+        restoreBudget = min(restoreBudget, memory.walFileBytes)
     }
 }
 
@@ -64,11 +68,11 @@ extension ChannelNames {
 }
 
 extension HubSettings {
-    init(_ configuration: ClusterConfiguration, shard: Int, map: PartitionMap, shards: Int) {
+    init(_ configuration: ClusterConfiguration, shard: Int, map: PartitionMap) {
         self.init(shard: shard, map: map, namespaces: NamespaceTable(configuration))
-        maxSessions = configuration.limits.maxConnections / shards + 1
+        maxSessions = configuration.limits.maxConnections + 1
         subscriptionsPerSession = configuration.limits.roomsPerConnection + 2 + TokenClaims.roomsMax
-        maxSubscriptions = max(1, configuration.limits.subscriptions / shards)
+        maxSubscriptions = configuration.limits.subscriptions
         maxPatterns = configuration.resp.maxPatterns
         channelNames = ChannelNames(configuration)
         keyedRooms = KeyedRooms(
@@ -94,32 +98,35 @@ extension BrokerSettings {
             hub: HubSettings(
                 configuration,
                 shard: shard,
-                map: PartitionMap(partitions: configuration.cluster.partitions, shards: shards),
-                shards: shards
+                map: PartitionMap(partitions: configuration.cluster.partitions, shards: shards)
             ),
             replicationFactor: configuration.replicationFactor,
             seed: try SecureRandom.number()
         )
         isJoining = cluster.isJoining
         let raft = configuration.raft
+        let memory = MemoryBudget(configuration)
         func ticks(_ interval: Interval) -> Int { max(1, Int(interval.nanoseconds / raft.tick.nanoseconds)) }
         var data = RaftSettings()
         data.electionTicks = ticks(raft.election)
         data.heartbeatTicks = ticks(raft.heartbeat)
         data.maxEntriesBytesPerMessage = raft.maxMessageBytes
         data.maxInflightMessages = raft.maxInflightMessages
-        data.maxInflightBytes = raft.maxInflightBytes
+        data.maxInflightBytes = memory.inflightBytes
         data.maxUncommittedBytes = raft.maxUncommittedBytes
         dataRaft = data
         data.electionTicks = ticks(raft.controlElection)
         controlRaft = data
         raftTick = raft.tick
+        scrubInterval = configuration.log.scrubInterval
         keepalive = configuration.liveness.keepalive
         suspectAfter = configuration.liveness.suspect
         rankDelay = configuration.liveness.rankDelay
-        // Redis clients have sessions too, and are not spread evenly over the shards.
+        // Redis clients have sessions too.
         hub.maxSessions += configuration.resp.maxClients
-        pendingPublishes = max(1, configuration.limits.pendingPublishes / shards)
+        pendingPublishes = configuration.limits.pendingPublishes
+        pendingBytes = memory.pendingBytes
+        link = LinkLimits(capacity: configuration.mesh.queue)
         replaceAfter = configuration.cluster.replaceAfter
         loadRule.hotShare = configuration.cluster.hotShare
         loadRule.hotRate = Double(configuration.cluster.hotRate)
@@ -127,6 +134,7 @@ extension BrokerSettings {
         loadRule.autoBalance = configuration.cluster.autoBalance
         highestFeatureLevel = UInt16(configuration.cluster.highestFeatureLevel)
         parallelSyncs = configuration.cluster.parallelSyncs
+        if case let most = configuration.cluster.parallelSyncsPerNode, most > 0 { parallelSyncsPerNode = most }
         syncInterval = configuration.cluster.syncInterval
         transferRate = configuration.cluster.syncRate
         // Gossip takes some hundred milliseconds to find out which feature level all nodes support.
@@ -134,7 +142,7 @@ extension BrokerSettings {
         meetingTime = .seconds(2)
         formationPatience = agreesOnTime ? .seconds(1) : .zero
         snapshotEntries = UInt64(configuration.log.snapshotEveryEntries)
-        tailBytesPerPartition = configuration.log.tailRingBytes
+        tailBytesPerPartition = memory.tailBytes
         keyPartitions = configuration.keys.partitions
         waiterLease = configuration.keys.waiterLease
         lifecycleRoom = configuration.lifecycleRoom
@@ -150,7 +158,7 @@ extension BrokerSettings {
 }
 
 extension GatewayConfiguration {
-    init(_ setup: NodeSetup, node: NodeID, shard: Int, shards: Int) {
+    init(_ setup: NodeSetup, node: NodeID, shard: Int) {
         self.init()
         let configuration = setup.configuration
         let limits = configuration.limits
@@ -158,11 +166,15 @@ extension GatewayConfiguration {
         self.node = node
         self.shard = shard
         version = "vencejo \(NodeReport.version)"
-        maxConnections = max(1, limits.maxConnections / shards)
+        maxConnections = limits.maxConnections
+        nodeConnections = setup.usage.connections
+        nodeRefusedConnections = setup.usage.refusedConnections
+        nodeUpgrades = setup.usage.upgrades
         redirectAbove = Int((Double(maxConnections) * limits.redirectAbove).rounded(.up))
         maxSize = limits.maxSize
         maxQueue = limits.maxQueue
         roomNameBytes = limits.roomNameBytes
+        userLimits = UserLimits(rooms: UInt32(limits.roomsPerUser), cursors: UInt32(limits.cursorsPerUser))
         roomsPerConnection = limits.roomsPerConnection
         httpHead = limits.httpHead
         httpBody = limits.httpBody
@@ -185,8 +197,10 @@ extension GatewayConfiguration {
         ownRooms = Set([lifecycleRoom].compactMap { $0 } + configuration.mirrors.map { RoomName($0.room) })
         letterRooms = Set(configuration.webhooks.map { RoomForwarder.letterRoom(of: $0.name) })
         namespaces = configuration.namespaces.map { GatewayNamespace($0, of: configuration) }
-        audit = setup.roomAudit
+        audit = setup.audit.rooms
+        denials = setup.audit.denials
         allowsAnonymous = configuration.namespaces.contains { $0.anonymousSubscribe || $0.anonymousPublish }
+        deniesByDefault = configuration.auth.deniesByDefault
         tokens = setup.tokens?.keys
         hasAuthority = !configuration.auth.connectURL.isEmpty
         userHeader = configuration.auth.userHeader.lowercased()
@@ -194,10 +208,11 @@ extension GatewayConfiguration {
         takesProxyHeaders = configuration.gateway.takesProxyHeaders
         quota = setup.quota
         publishQuota = setup.publishQuota
+        addressQuota = setup.addressQuota
+        clusterQuota = setup.clusterQuotas
         refusalLog = setup.refusalLog
         if limits.upgradesPerSecond > 0 {
-            let rate = max(1, limits.upgradesPerSecond / shards)
-            upgradeRate = RateLimit(perSecond: rate, burst: rate)
+            upgradeRate = RateLimit(perSecond: limits.upgradesPerSecond, burst: limits.upgradesPerSecond)
         }
         needsTokenAtUpgrade = configuration.auth.stage == .upgrade
         tokenCookie = Array(configuration.auth.tokenCookie.utf8)
@@ -209,13 +224,14 @@ extension GatewayConfiguration {
 
 extension GatewayNamespace {
     /// The settings of a namespace that the client edge needs.
-    fileprivate init(_ namespace: ClusterConfiguration.Namespace, of configuration: ClusterConfiguration) {
+    init(_ namespace: ClusterConfiguration.Namespace, of configuration: ClusterConfiguration) {
         let profile = configuration.heartbeat(of: namespace)
         self.init(prefix: namespace.prefixBytes)
         anonymousSubscribe = namespace.anonymousSubscribe
         anonymousPublish = namespace.anonymousPublish
         subscribeRoles = namespace.subscribeRoles
         publishRoles = namespace.publishRoles
+        sharedCursorRoles = namespace.sharedCursorRoles
         publishRate = namespace.publishRate
         publishBurst = namespace.publishBurst
         maxMessageSize = namespace.maxPublicationBytes(limits: configuration.limits)
@@ -243,6 +259,7 @@ extension GatewayNamespace {
                 deadLetterRoom: Array(namespace.deadLetterRoom.utf8)
             )
         }
+        isCritical = namespace.priority == .critical
         isAudited = namespace.deliveryClass == .retained
         heartbeat = Heartbeat(pingInterval: profile.pingInterval, pingTimeout: profile.pingTimeout)
     }

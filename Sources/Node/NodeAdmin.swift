@@ -1,9 +1,11 @@
 import Access
 import Admin
+import Broker
 import ClusterConfiguration
 import Gateway
 import Locks
 import Logging
+import PeerProtocol
 
 /// Answers operators' requests, which come through the node's admin port or from another node.
 struct NodeAdmin: Sendable {
@@ -12,21 +14,39 @@ struct NodeAdmin: Sendable {
 
     static func start(_ setup: NodeSetup, _ backplane: NodeBackplane, _ drain: NodeDrain) async throws -> NodeAdmin {
         let routes = routes(setup, backplane, drain)
-        let admin = NodeAdmin(service: try await open(setup, routes, backplane.control?.records))
+        let records = backplane.control?.records
+        let service = try await open(setup, routes) { records?.revocations.withLock { $0 } ?? Revocations() }
+        let admin = NodeAdmin(service: service)
         backplane.relay?.open(AdminDispatcher(routes))
         return admin
     }
 
+    /// Opens the port of a node that waits for others and has no brokers yet.
+    static func startWaiting(
+        _ setup: NodeSetup,
+        _ records: ClusterRecords,
+        reason: @escaping @Sendable () async -> String
+    ) async throws -> NodeAdmin {
+        let revocations = NodeRecords.revocations(in: records)
+        let routes = AdminRoutes(node: setup.own.id, waitingBecause: reason)
+        return NodeAdmin(service: try await open(setup, routes) { revocations })
+    }
+
     private static func routes(_ setup: NodeSetup, _ backplane: NodeBackplane, _ drain: NodeDrain) -> AdminRoutes {
         let (report, gossip, sessions) = (backplane.report, backplane.gossip, backplane.sessions)
+        let quotas: @Sendable () -> QuotaReport = {
+            let peers = backplane.control?.members.list.nodes.filter { $0.name != setup.own.id } ?? []
+            return setup.clusterQuotas?.report(peers: peers) ?? QuotaReport()
+        }
         var routes = AdminRoutes(
             node: setup.own.id,
             metrics: {
                 var text = PrometheusText()
                 text.write(NodeMetrics.certificates, of: setup.certificates, node: setup.own.id)
                 text.write(NodeMetrics.meshCertificates, of: setup.meshCertificates, node: setup.own.id)
+                text.write(QuotaReport.metrics, of: quotas(), node: setup.own.id)
                 text.write(NodeMetrics.roles, of: setup.quota, node: setup.own.id)
-                text.write(NodeMetrics.audit, of: [setup.audit, setup.roomAudit].compactMap { $0 }, node: setup.own.id)
+                text.write(NodeMetrics.audit, of: setup.audit.all, node: setup.own.id)
                 if case let limit = setup.configuration.admin.roomMetrics, limit > 0 {
                     text.write(NodeMetrics.rooms, of: await sessions.largestRooms(limit), node: setup.own.id)
                 }
@@ -44,8 +64,16 @@ struct NodeAdmin: Sendable {
             undrain: { await drain.cancel() }
         )
         if let control = backplane.control { routes.control = { await control.run($0, $1) } }
-        if let backup = backplane.backup { routes.backup = { await backup.answer($0, $1) } }
+        if let backup = backplane.backup {
+            routes.backup = { await backup.answer($0, $1) }
+            routes.rooms = { await backup.rooms.answer($0) }
+        }
         if let takeover = backplane.takeover { routes.takeover = { await takeover.answer(begins: $0) } }
+        routes.quotas = { user in
+            var report = quotas()
+            report.quotas += setup.clusterQuotas?.users(named: user) ?? []
+            return report
+        }
         routes.clients = { await sessions.answerOperator(disconnects: $0, $1) }
         routes.sessions = { await sessions.answerPeer($0, $1) }
         if let gossip { routes.gossipKeys = { await gossip.keys($0) } }
@@ -56,7 +84,7 @@ struct NodeAdmin: Sendable {
     private static func open(
         _ setup: NodeSetup,
         _ routes: AdminRoutes,
-        _ records: NodeRecords?
+        revocations: @escaping @Sendable () -> Revocations
     ) async throws -> AdminService? {
         let (host, port) = (setup.configuration.admin.host, setup.own.adminPort)
         guard port != 0 else { return nil }
@@ -70,15 +98,16 @@ struct NodeAdmin: Sendable {
                     readRoles: admin.readRoles,
                     operateRoles: admin.operateRoles,
                     ownRoles: admin.ownRoles
-                ) { records?.revocations.withLock { $0 } ?? Revocations() } : nil
+                ) { revocations() } : nil
         )
         let service = AdminService(
             host: host,
             port: port,
             routes: routes,
             access: access,
-            audit: setup.audit,
+            audit: setup.audit.commands,
             auditsReads: admin.auditsReads,
+            denials: setup.audit.denials,
             security: setup.certificates.map { certificates in
                 AdminService.Security(isRequired: admin.needsTLS) { certificates.tls.current }
             },
@@ -94,27 +123,4 @@ struct NodeAdmin: Sendable {
 
     /// Closes the port.
     func stop() async { await service?.stop() }
-}
-
-extension AuditLog {
-    /// Returns nil if the configuration names no file.
-    /// - Parameter suffix: of the file's name.
-    convenience init?(
-        _ admin: ClusterConfiguration.Admin,
-        suffix: String = "",
-        node: String,
-        _ logger: Logger
-    ) throws(NodeError) {
-        guard !admin.auditLog.isEmpty else { return nil }
-        do throws(Failure) {
-            try self.init(
-                path: admin.auditLog + suffix,
-                node: node,
-                sizeMax: admin.auditSize,
-                filesMax: admin.auditFiles
-            ) { logger.error("the audit log is not written: \($0)") }
-        } catch {
-            throw .audit("admin.audit_log: \(error)")
-        }
-    }
 }

@@ -4,6 +4,7 @@ import Broker
 import ClusterConfiguration
 import EventLoops
 import Gateway
+import Hubs
 import Keys
 import LogStorage
 import PeerProtocol
@@ -28,7 +29,11 @@ package enum NodeMetrics {
                 .flatMap { $0 }
             ),
             ("Clients", gateway.map(\.description) + roles.map(\.description) + rooms.map(\.description)),
-            ("Rooms and partitions", partitions.map(\.description) + differences.map(\.description)),
+            ("Quotas", QuotaReport.metrics.map(\.description)),
+            (
+                "Rooms and partitions",
+                fanOut.map(\.description) + partitions.map(\.description) + differences.map(\.description)
+            ),
             ("The log", log.map(\.description)),
             ("Keys", keys.map(\.description)),
             ("Redis clients", redisClients.map(\.description)),
@@ -42,6 +47,9 @@ package enum NodeMetrics {
         [
             Metric("node_info", .gauge, "1, with the node's mode and version as labels.", by: ["mode", "version"]) {
                 [([$0.mode.rawValue, NodeReport.version], 1)]
+            },
+            Metric("log_lines_dropped_total", .counter, "Log messages that standard error did not take in time.") { _ in
+                LogOutput.standardError.droppedLines
             },
             Metric("slo_seconds", .gauge, "Service level objectives of cluster.toml, to compare with.", by: "objective")
             {
@@ -58,6 +66,10 @@ package enum NodeMetrics {
                 ]
             },
         ]
+    }
+
+    static var fanOut: [Metric<UInt64>] {
+        [Metric("broadcasts_total", .counter, "Room messages fanned out to this node's sessions.") { Double($0) }]
     }
 
     static var certificates: [Metric<ClientCertificates?>] {
@@ -160,7 +172,6 @@ package enum NodeMetrics {
             .counter("clients_cut_total", "Clients cut off at the end of a drain's budget.", sum: \.cut),
             .counter("messages_sent_total", "Messages queued to client connections.", sum: \.messagesSent),
             .counter("messages_received_total", "Messages received from clients.", sum: \.messagesReceived),
-            .counter("broadcasts_total", "Room messages fanned out to this node's sessions.", sum: \.broadcasts),
             Metric("heartbeat_last_timestamp", .gauge, "When a client last answered a ping, in seconds since 1970.") {
                 Double(($0.map(\.lastPong).max() ?? 0) / 1000)
             },
@@ -171,6 +182,7 @@ package enum NodeMetrics {
             .counter("webhook_failures_total", "Attempts to send them that failed.", sum: \.forwardFailures),
             .counter("webhook_dead_letters_total", "Messages that webhooks gave up.", sum: \.forwardsGivenUp),
             .counter("webhook_missed_total", "Messages that were gone before they were sent.", sum: \.forwardsMissed),
+            .gauge("webhook_backlog_bytes", "Size of the messages that wait to be sent.", sum: \.forwardBacklogBytes),
             .counter("send_errors_total", "Writes to client connections that failed.", sum: \.sendErrors),
             .counter("client_bytes_in_total", "Bytes read from clients.", sum: \.bytesIn),
             .counter("client_bytes_out_total", "Bytes written to clients.", sum: \.bytesOut),
@@ -236,6 +248,14 @@ package enum NodeMetrics {
                 sum: \.counters.publishesAccepted
             ),
             .counter("publishes_refused_total", "Guaranteed publishes refused here.", sum: \.counters.publishesRefused),
+            Metric("pending_bytes", .gauge, "Publishes and commands of this node's clients that wait for an owner.") {
+                Double($0.first?.backlog.bytes ?? 0)
+            },
+            .counter(
+                "mesh_messages_shed_total",
+                "Messages and replies for other nodes that a full link had no room for.",
+                sum: \.counters.messagesShed
+            ),
             .counter("publishes_duplicate_total", "Publishes recognized as repeated.", sum: \.counters.duplicates),
             .counter(
                 "publishes_best_effort_total",
@@ -287,6 +307,9 @@ package enum NodeMetrics {
             },
             .gauge("scheduled_messages", "Messages that wait for their time in the partitions that are owned here.") {
                 $0.scheduledMessages
+            },
+            .gauge("scheduled_messages_blocked", "Those that are due, but whose partitions cannot take another room.") {
+                $0.blockedMessages
             },
             Metric("table_bytes_max", .gauge, "Size of the keyed rooms in the fullest partition here.") {
                 Double($0.map(\.largestTables).max() ?? 0)

@@ -19,7 +19,7 @@ package struct NodeReport: NodeReporting {
     /// The Redis pool of a node whose rooms do not go through Redis.
     let redis: RedisBridge?
 
-    package static let version = "0.3.0"
+    package static let version = "0.4.0"
 
     private struct ShardReport: Sendable {
         var broker: BrokerStatus
@@ -95,6 +95,12 @@ package struct NodeReport: NodeReporting {
         for case .cutOff(let reached, let members) in verdicts {
             return .unhealthy("the node reaches \(reached) of \(members) members of the cluster, which is no majority")
         }
+        var replaying = 0
+        for case .replaying(let partitions) in verdicts { replaying += partitions }
+        if replaying > 0 { return .unhealthy("the node is starting: it replays the logs of \(replaying) partitions") }
+        if verdicts.contains(.stuck) {
+            return .unhealthy("the node refuses publishes: its backlog is full, and other nodes do not answer it")
+        }
         guard verdicts.contains(.starting) else { return .healthy }
         return .unhealthy("the node is starting: \(ownerless(shards) ?? "some partitions had no owner in reach")")
     }
@@ -123,7 +129,8 @@ package struct NodeReport: NodeReporting {
         return StatusReport.Health(
             problems,
             missingCopies: missing,
-            hasConflict: strangers != nil || !differing.isEmpty
+            hasConflict: strangers != nil || !differing.isEmpty,
+            hasFullDisks: full > 0
         )
     }
 
@@ -202,13 +209,17 @@ package struct NodeReport: NodeReporting {
             },
             events: node.events.latest(200).map { StatusReport.Event(time: $0.time, kind: $0.kind, text: $0.text) },
             warnings: NodeWarnings.now(configuration, members: members, directory: node.storage.directory)
-                + node.agreement.warnings
+                + node.agreement.warnings + NodeWarnings.blocked(messages: reports.sum(\.broker.blockedMessages))
                 + node.setup.expiryWarnings
         )
         if await node.takeover.record() != nil {
             report.warnings.append(
                 "the rooms are still in Redis: when all nodes have joined, run vencejo takeover finish"
             )
+        }
+        if !report.diskHealthy {
+            let isFull = reports.contains { $0.broker.disk == .full }
+            report.diskProblem = node.disk.isGone ? "lost" : isFull ? "full" : "slow"
         }
         report.clusterID = node.storage.directory.record.cluster?.description
         report.health = NodeReport.health(
@@ -247,6 +258,7 @@ package struct NodeReport: NodeReporting {
         var text = PrometheusText()
         text.write(NodeMetrics.node, of: node.configuration, node: node.name)
         text.write(NodeMetrics.gateway, of: reports.map(\.gateway), node: node.name)
+        text.write(NodeMetrics.fanOut, of: reports.sum(\.broker.counters.broadcasts), node: node.name)
         text.write(NodeMetrics.partitions, of: brokers, node: node.name)
         let differences = brokers.flatMap(\.differences).map { (node.members.name(of: $0.node), $0.group, $0.count) }
         text.write(NodeMetrics.differences, of: differences, node: node.name)

@@ -19,6 +19,8 @@ struct NodeRuntime: Sendable {
     let journal: BrokerJournal
     let disk: DiskWatch
     let memory: MemoryWatch
+    /// See `Backlog`.
+    let backlog = (commands: AtomicCount(), bytes: AtomicCount())
     let shim: Shim
 
     init(
@@ -42,10 +44,11 @@ struct NodeRuntime: Sendable {
             name: setup.own.id,
             members: members,
             events: events,
+            audit: setup.audit.commands,
             logger: setup.logger
         )
         disk = DiskWatch(
-            directory: setup.own.dataDirectory,
+            directory: storage.directory,
             minFree: setup.configuration.log.minFreeDisk,
             events: events,
             logger: setup.logger
@@ -58,7 +61,6 @@ struct NodeRuntime: Sendable {
             inboxes: inboxes,
             records: records,
             audit: setup.audit,
-            roomAudit: setup.roomAudit,
             logger: setup.logger
         )
         records.serve(shim.node)
@@ -81,6 +83,8 @@ struct NodeRuntime: Sendable {
         case .cluster(let cluster): learn(cluster)
         case .caughtUp(let shard): if storage.directory.caughtUp(shard, of: inboxes.indices.count) { endDoubt() }
         case .records(let records):
+            // The users of a backup must not log in to the node that shows it.
+            guard !setup.showsBackup else { break }
             self.records.adopt(records)
             takeover.recordsChanged()
         case .agreed(let settings): agreement.adopt(settings)

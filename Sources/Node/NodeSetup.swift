@@ -24,14 +24,16 @@ struct NodeSetup: Sendable {
     let quota: ConnectionPlaces?
     /// Nil if users may publish as much as they like.
     let publishQuota: UserRates?
+    /// Nil if addresses have no rate limits.
+    let addressQuota: AddressRates?
+    /// Nil if there are no cluster-wide quotas.
+    let clusterQuotas: ClusterQuotas?
     let refusalLog: RefusalLog
-    /// Nil: there is none.
-    let audit: AuditLog?
-    /// Who uses retained rooms. Nil: nobody wants to know.
-    let roomAudit: AuditLog?
+    let audit: AuditTrail
     let logger: Logger
     /// The node only shows what a backup contains, so its scheduled messages stay where they are.
     var showsBackup = false
+    let usage = NodeUsage()
     let started = MonotonicClock.now()
     /// The maximum number of files and sockets that the process may have open.
     let descriptorLimit = DescriptorLimit.raise().soft
@@ -46,14 +48,20 @@ struct NodeSetup: Sendable {
 
     /// Starts the node's event loops.
     func makeLoops() -> Shards {
-        let threads = configuration.threads(for: own, cores: System.coreCount)
+        let usable = min(System.coreCount, CPULimit.processors() ?? .max)
+        var threads = configuration.threads(for: own, cores: System.coreCount)
+        if configuration.cluster.threads == .automatic { threads = min(threads, usable) }
+        if case let most = ClusterConfiguration.ThreadCount.max, threads > most {
+            logger.notice("the node runs \(most) shards, which is the maximum, on \(threads) processors")
+            threads = most
+        }
         vencejo_bound_heap(Int32(threads + 2))
         return Shards(
             count: threads,
             uring: configuration.cluster.ioUring ? .whereFaster : .never,
             // If the process has a CPU limit, polling would use it up, and all threads would have to wait. With one
             // processor, they would wait for the polling thread.
-            pollsIfBusy: configuration.cluster.busyPolling && System.coreCount > 1 && !CPULimit.isSet()
+            pollsIfBusy: configuration.cluster.busyPolling && usable > 1 && !CPULimit.isSet()
         )
     }
 }

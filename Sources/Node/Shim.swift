@@ -34,8 +34,7 @@ final class Shim: Sendable {
         me: NodeID,
         inboxes: ShardInboxes,
         records: NodeRecords,
-        audit: AuditLog?,
-        roomAudit: AuditLog?,
+        audit: AuditTrail,
         logger: Logger
     ) {
         self.configuration = configuration
@@ -53,19 +52,13 @@ final class Shim: Sendable {
             audit: { command, user, address in
                 var entry = AuditLog.Entry(.acl, what: command, client: address)
                 entry.user = user
-                audit?.write(entry)
+                audit.commands?.write(entry)
             },
-            auditChannel: Shim.channelAudit(configuration, roomAudit)
+            auditChannel: Shim.channelAudit(configuration, audit.rooms)
         )
-        let line = RankedLock(.registry, SeldomLine())
-        actions.flushed = { command, user, address in
-            guard let unwritten = line.withLock({ $0.take(at: MonotonicClock.now()) }) else { return }
-            logger.notice(
-                "\(command) removes keys",
-                metadata: ["user": "\(user)", "client": "\(address)", "unwritten": "\(unwritten)"]
-            )
-        }
-        actions.refused = Shim.refusalLog(logger)
+        actions.commandAudit = Shim.commandAudit(configuration, audit, logger)
+        actions.trackedKeys = AtomicCount()
+        actions.refused = Shim.refusalLog(logger, audit.denials)
         node = RESPNode(
             settings: Shim.settings(configuration, own: own, me),
             actions: actions,
@@ -74,10 +67,30 @@ final class Shim: Sendable {
         )
     }
 
-    /// Writes at most one line a minute for each reason, whoever tries how often.
-    private static func refusalLog(_ logger: Logger) -> @Sendable (RESPRefusal, () -> String) -> Void {
+    private static func commandAudit(_ configuration: ClusterConfiguration, _ audit: AuditTrail, _ logger: Logger)
+        -> CommandAudit
+    {
+        let prefixes = audit.keys == nil ? [] : configuration.admin.auditedKeys.map { Array($0.utf8) }
+        return CommandAudit(keyPrefixes: prefixes) { record in
+            var entry = AuditLog.Entry(record.kind == .key ? .key : .command, what: record.what, client: record.address)
+            entry.user = record.user
+            entry.via = record.isFromScript ? "script" : "redis"
+            (record.kind == .key ? audit.keys : audit.commands)?.write(entry)
+            guard record.kind == .flush else { return }
+            logger.notice(
+                "\(record.what) removes keys",
+                metadata: ["user": "\(record.user)", "client": "\(record.address)", "via": "\(entry.via)"]
+            )
+        }
+    }
+
+    /// Audits every refusal, and logs at most one line a minute for each reason, whoever tries how often.
+    private static func refusalLog(_ logger: Logger, _ denials: AuditLog?)
+        -> @Sendable (RESPRefusal, () -> String) -> Void
+    {
         let lines = RankedLock(.registry, RESPRefusal.allCases.map { _ in SeldomLine() })
         return { refusal, text in
+            if refusal != .request { denials?.note(refusal: "\(refusal)", text(), via: "redis") }
             guard let unwritten = lines.withLock({ $0[refusal.rawValue].take(at: MonotonicClock.now()) }) else {
                 return
             }
@@ -94,14 +107,14 @@ final class Shim: Sendable {
         _ audit: AuditLog?
     ) -> (@Sendable (RESPActions.ChannelUse) -> Void)? {
         guard let audit else { return nil }
-        // The longest comes first.
-        let prefixes = configuration.namespaces.map { ($0.prefixBytes, $0.deliveryClass == .retained) }
+        let index = PrefixIndex(configuration.namespaces.map(\.prefixBytes))
+        let isAudited = configuration.namespaces.map { $0.deliveryClass == .retained }
         let names = ChannelNames(configuration)
         return { use in
             // Nobody can tell which rooms a pattern will match.
             if !use.isPattern {
                 let room = names.room(of: use.name).bytes
-                guard prefixes.first(where: { room.starts(with: $0.0) })?.1 == true else { return }
+                guard let row = index.longestMatch(of: room), isAudited[row] else { return }
             }
             var entry = AuditLog.Entry(
                 use.isPublish ? .publish : .read,
@@ -122,7 +135,10 @@ final class Shim: Sendable {
         var settings = RESPSettings()
         let resp = configuration.resp
         settings.password = Array(resp.password.text.utf8)
+        settings.locksDefaultUser = configuration.locksDefaultRedisUser(of: own)
+        settings.restrictsDefaultUser = configuration.auth.deniesByDefault
         settings.maxClients = resp.maxClients
+        if resp.maxPatternsPerNode > 0 { settings.patternsPerNode = resp.maxPatternsPerNode }
         settings.queryBuffer = resp.queryBuffer
         settings.request.bulk = resp.maxBulk
         settings.normalOutput.hard = UInt64(resp.outputBuffer)
@@ -137,9 +153,10 @@ final class Shim: Sendable {
         settings.processID = getpid()
         settings.channelNames = ChannelNames(configuration)
         let prefixBytes = configuration.resp.channelPrefix.isEmpty ? 0 : configuration.resp.channelPrefix.utf8.count + 1
+        let largest = max(MessageLimits.leastDefault, configuration.limits.maxSize)
         settings.messageLimits = MessageLimits(
-            configuration.namespaces.map { ($0.prefixBytes, $0.maxPublicationBytes(limits: configuration.limits)) },
-            other: configuration.limits.maxSize
+            configuration.namespaces.map { ($0.prefixBytes, $0.maxMessageSize > 0 ? $0.maxMessageSize : largest) },
+            other: largest
         )
         settings.channelBytes = min(settings.channelBytes, configuration.limits.roomNameBytes + prefixBytes)
         return settings

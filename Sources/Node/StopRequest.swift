@@ -1,3 +1,5 @@
+import Admin
+import Dispatch
 import Glibc
 import Logging
 
@@ -7,18 +9,20 @@ struct StopRequest: Sendable {
     private let requests: AsyncStream<Void>
     private let continuation: AsyncStream<Void>.Continuation
 
-    /// From now on, handles the signals.
-    init(_ logger: Logger) async {
-        let signals = await Signals.stream(SIGTERM, SIGINT)
+    /// From now on, handles the signals, unless they belong to a command within which the node runs.
+    init(_ logger: Logger, handlesSignals: Bool = true) async {
         let (requests, continuation) = AsyncStream.makeStream(of: Void.self)
         self.requests = requests
         self.continuation = continuation
+        guard handlesSignals else { return }
+        let signals = await Signals.stream(SIGTERM, SIGINT)
         // Detached, because it must outlive the caller's task. The cancellation of that task is a request to stop, too.
         Task.detached {
             var isStopping = false
             for await _ in signals {
                 if isStopping {
                     logger.warning("stopping at once")
+                    LogOutput.standardError.flush(timeout: .milliseconds(100))
                     _exit(1)
                 }
                 isStopping = true
@@ -37,6 +41,8 @@ extension Logger {
     /// Ends the process at once, because continuing could break a guarantee.
     func endProcess(_ reason: String, status: Int32 = 70) -> Never {
         critical("stopping at once", metadata: ["reason": "\(reason)"])
-        exit(status)
+        LogOutput.standardError.flush()
+        // `exit` would tear down OpenSSL under the other threads, and is not safe when several shards call it.
+        _exit(status)
     }
 }

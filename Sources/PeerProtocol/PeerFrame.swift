@@ -50,6 +50,8 @@ enum PeerTag: UInt8 {
     case uninterested = 8
     case publications = 9
     case acknowledge = 10
+    /// The same with `CursorDetails`. Since feature level 4.
+    case detailedAcknowledge = 85
     case owners = 11
     case keepalive = 12
     case snapshotChunk = 13
@@ -74,10 +76,12 @@ enum PeerTag: UInt8 {
     case loads = 32
     case adminRequest = 40
     case adminReply = 41
+    case quotaUsage = 100
     case pulse = 42
     case trackKeys = 43
     case keysChanged = 44
     case copies = 50
+    case replaying = 80
     case digestRequest = 51
     case digest = 52
     case outvoted = 53
@@ -88,14 +92,16 @@ enum PeerTag: UInt8 {
     /// Whether the decoded message keeps slices of the frame's bytes.
     var keepsSlices: Bool {
         switch self {
-        case .publish, .announce, .fetch, .fetched, .uninterested, .publications, .acknowledge, .snapshotChunk,
+        case .publish, .announce, .fetch, .fetched, .uninterested, .publications, .acknowledge, .detailedAcknowledge,
+            .snapshotChunk,
             .keyRead,
             .subscribers, .announceCounted, .channelQuery, .channelReply:
             true
         case .raft, .published, .publishRefused, .owners, .keepalive, .snapshotProgress, .snapshotRequest,
             .keyResults, .keyReadReply, .keyServed, .patterns, .noted, .received, .retireRequest, .retire,
             .controlRequest, .controlReply, .standing, .loads, .adminRequest, .adminReply, .pulse, .trackKeys,
-            .keysChanged, .copies, .digestRequest, .digest, .outvoted, .settings, .patternChanges, .presence:
+            .keysChanged, .copies, .replaying, .digestRequest, .digest, .outvoted, .settings, .patternChanges,
+            .presence, .quotaUsage:
             false
         }
     }

@@ -49,9 +49,10 @@ extension PeerMessage {
         case .fetched: .fetched
         case .uninterested: .uninterested
         case .publications: .publications
-        case .acknowledge: .acknowledge
+        case .acknowledge(_, let updates): updates.hasDetails ? .detailedAcknowledge : .acknowledge
         case .owners: .owners
         case .copies: .copies
+        case .replaying: .replaying
         case .digestRequest: .digestRequest
         case .digest: .digest
         case .outvoted: .outvoted
@@ -84,6 +85,7 @@ extension PeerMessage {
         case .controlReply: .controlReply
         case .adminRequest: .adminRequest
         case .adminReply: .adminReply
+        case .quotaUsage: .quotaUsage
         }
     }
 
@@ -111,13 +113,7 @@ extension PeerMessage {
             writer.write(publications)
         case .acknowledge(let partition, let updates):
             writer.write(partition)
-            writer.writeVarint(UInt64(updates.count))
-            for update in updates {
-                writer.writeBytes(update.room.bytes)
-                writer.writeBytes(update.consumer)
-                writer.write(update.position.epoch)
-                writer.writeVarint(update.position.offset)
-            }
+            updates.encode(into: &writer)
         case .owners(let ownerships):
             writer.writeVarint(UInt64(ownerships.count))
             for ownership in ownerships {
@@ -155,6 +151,9 @@ extension PeerMessage {
             writer.write(group)
             writer.writeVarint(index)
             writer.writeVarint(received)
+        case .replaying(let group, let isOn):
+            writer.write(group)
+            writer.write(UInt8(isOn ? 1 : 0))
         case .snapshotRequest(let group): writer.write(group)
         case .retireRequest(let group): writer.write(group)
         case .retire(let group, let epoch, let term):
@@ -173,6 +172,7 @@ extension PeerMessage {
         case .adminReply(let token, let reply):
             writer.writeVarint(token)
             reply.encode(into: &writer)
+        case .quotaUsage(let usage): usage.encode(into: &writer)
         case .keyResults(let results): results.encode(into: &writer)
         case .keyRead(let read): read.encode(into: &writer)
         case .keyReadReply(let reply): reply.encode(into: &writer)
@@ -259,21 +259,27 @@ extension PublishRefusal {
 extension FetchRequest {
     static let registerFlag: UInt8 = 1
     static let linearizableFlag: UInt8 = 2
+    static let authorFlag: UInt8 = 4
 
     func encode(into writer: inout ByteWriter) {
         writer.write(partition)
         writer.writeVarint(token)
         writer.writeBytes(room.bytes)
-        writer.write((register ? FetchRequest.registerFlag : 0) | (linearizable ? FetchRequest.linearizableFlag : 0))
+        let flags = (register ? FetchRequest.registerFlag : 0) | (linearizable ? FetchRequest.linearizableFlag : 0)
+        writer.write(author.isKnown ? flags | FetchRequest.authorFlag : flags)
         writer.write(epoch)
         writer.writeVarint(from)
         writer.writeVarint(UInt64(limit))
         writer.writeVarint(UInt64(subscribers))
         writer.writeBytes(consumer)
+        if author.isKnown { author.encode(into: &writer) }
     }
 }
 
 extension FetchReply {
+    /// In the byte that says whether there is a cursor: failures and lineage follow.
+    static let detailsFlag: UInt8 = 4
+
     func encode(into writer: inout ByteWriter) {
         writer.write(partition)
         writer.writeVarint(token)
@@ -290,8 +296,13 @@ extension FetchReply {
         writer.writeVarint(head.first)
         writer.writeVarint(head.next)
         writer.write(publications)
-        writer.write(UInt8(cursor == nil ? 0 : isCursorOfFormerEpoch ? 2 : 1))
+        let presence: UInt8 = cursor == nil ? 0 : isCursorOfFormerEpoch ? 2 : 1
+        let hasDetails = failures != .zero || !lineage.isEmpty
+        writer.write(hasDetails ? presence | FetchReply.detailsFlag : presence)
         if let cursor { writer.writeVarint(cursor) }
+        guard hasDetails else { return }
+        failures.encode(into: &writer)
+        lineage.encode(into: &writer)
     }
 }
 

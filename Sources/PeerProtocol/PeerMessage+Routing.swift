@@ -73,13 +73,13 @@ extension PeerMessage {
         case .owners, .copies, .keepalive, .standing, .pulse, .loads, .settings: nil
         case .snapshotChunk(let chunk): chunk.group.partition
         case .snapshotProgress(let group, _, _): group.partition
-        case .snapshotRequest(let group): group.partition
+        case .snapshotRequest(let group), .replaying(let group, _): group.partition
         case .retireRequest(let group): group.partition
         case .retire(let group, _, _): group.partition
         case .digestRequest(let group, _, _): group.partition
         case .digest(let digest): digest.group.partition
         case .outvoted(let group, _): group.partition
-        case .controlRequest, .controlReply, .adminRequest, .adminReply: nil
+        case .controlRequest, .controlReply, .adminRequest, .adminReply, .quotaUsage: nil
         case .keyResults(let results): results.partition
         case .keyRead(let read): read.partition
         case .keyReadReply(let reply): reply.partition
@@ -101,7 +101,7 @@ extension PeerMessage {
     /// Whether every shard of the receiver needs the message, because it is about the whole node.
     package var isForAllShards: Bool {
         switch self {
-        case .owners, .copies, .standing, .pulse: true
+        case .owners, .copies, .keepalive, .standing, .pulse: true
         default: false
         }
     }

@@ -33,6 +33,8 @@ package enum PeerMessage: Equatable, Sendable {
     /// How many copies groups lack that the sender leads: of all these groups on a new link, and later of those for
     /// which the number changes. Only sent if the cluster's feature level is 3 or higher.
     case copies([MissingCopies])
+    /// Whether the sender's replica has a backlog of committed entries to apply. Since feature level 4.
+    case replaying(GroupID, isOn: Bool)
     /// From the leader of an idle group: asks for a digest of the replica at this index, with the log from `from` on.
     /// Only sent if the cluster's feature level is 3 or higher, as the two messages that follow.
     case digestRequest(GroupID, at: LogIndex, from: LogIndex)
@@ -74,6 +76,8 @@ package enum PeerMessage: Equatable, Sendable {
     /// feature level 2, and only sent to nodes that are known to support it.
     case adminRequest(token: UInt64, AdminRequest)
     case adminReply(token: UInt64, AdminReply)
+    /// Since feature level 4, and only from nodes that have cluster-wide quotas.
+    case quotaUsage(QuotaUsage)
 
     /// The owner's results for units of a key partition, which are sent as `publish`.
     case keyResults(KeyResults)
@@ -215,6 +219,8 @@ package struct FetchRequest: Equatable, Sendable {
     package var limit: UInt32
     /// A consumer whose cursor is requested, too, or empty.
     package var consumer: [UInt8]
+    /// The user who would create the cursor. Since feature level 4.
+    package var author = Author.unknown
     /// With `register`: the number of subscribers that the sender has in the room.
     package var subscribers: UInt32
 
@@ -266,6 +272,9 @@ package struct FetchReply: Equatable, Sendable {
     package var mayBeOvertaken = false
     /// The room has begun a new epoch since the cursor last moved.
     package var isCursorOfFormerEpoch = false
+    /// Of the requested cursor. Since feature level 4, like `lineage`.
+    package var failures = FailedAttempts.zero
+    package var lineage = EpochLineage()
 
     package init(
         partition: PartitionID,

@@ -48,18 +48,26 @@ extension RESPConnection {
         pipeline.wait(for: .users)
         shard.node.changeUsers(from: shard, changes, revision: shard.users.revision) { outcome in
             if case .done = outcome { self.audit(changes) }
-            guard self.isOpen else { return }
-            self.pipeline.endWait()
-            switch outcome {
-            case .done: done(changes.count)
-            case .outdated: self.changeUsers(change, done: done)
-            case .failed(let reason): self.fail("ERR \(reason)")
+            self.shard.node.gatherAfterChanges(from: self.shard, { $0.ticketsOfRemovedUsers }) { tickets in
+                self.awaitEnd(of: Array(tickets.joined())) {
+                    guard self.isOpen else { return }
+                    self.pipeline.endWait()
+                    switch outcome {
+                    case .done: done(changes.count)
+                    case .outdated: self.changeUsers(change, done: done)
+                    case .failed(let reason): self.fail("ERR \(reason)")
+                    }
+                    self.completeChangeOfUsers()
+                }
             }
-            if case .users = self.pipeline.awaited { return }
-            self.completeCommand()
-            // The client may have removed or changed its own user.
-            if self.shard.users[self.user.name] == nil { self.finish() } else { self.follow(self.shard.users) }
         }
+    }
+
+    private func completeChangeOfUsers() {
+        if case .users = pipeline.awaited { return }
+        completeCommand()
+        // The client may have removed or changed its own user.
+        if shard.users[user.name] == nil { finish() } else { follow(shard.users) }
     }
 
     private func audit(_ changes: [RESPUserChange]) {
@@ -71,6 +79,15 @@ extension RESPConnection {
             let command = (["ACL"] + (words ?? ["DELUSER", text(change.name)])).joined(separator: " ")
             shard.node.actions.audit?(command, text(user.name), client.address)
         }
+    }
+
+    @inline(__always)
+    func isAudited(_ row: Int) -> Bool { shard.auditsKeys || table.rows[row].traits.contains(.audited) }
+
+    func audit(_ row: Int, _ arguments: [[UInt8]]) {
+        let command = table.commands[row]
+        let subcommand = command.subcommands.isEmpty || arguments.count < 2 ? nil : command.subcommand(arguments[1])
+        shard.node.actions.commandAudit?.note(subcommand ?? command, arguments, by: client)
     }
 
     // MARK: Checks
@@ -133,6 +150,7 @@ extension RESPConnection {
             case .refusal(.command, let object): self.note(.command, object, in: .lua)
             case .refusal(.key, let object): self.note(.key, object, in: .lua)
             case .refusal(.channel, let object): self.note(.channel, object, in: .lua)
+            case .flush(let flush): shard.node.actions.commandAudit?.note(flush, by: client)
             case .call(let database, let arguments):
                 showMonitors("\(database) lua", arguments.map(RESPConnection.quoted))
             }

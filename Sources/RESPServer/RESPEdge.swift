@@ -23,6 +23,8 @@ package final class RESPEdge: @unchecked Sendable {
     package private(set) var isStopping = false
     package internal(set) var settings: RESPSettings
     private(set) var users: UserTable
+    /// The blocked commands of the clients that the last change of users has closed.
+    private(set) var ticketsOfRemovedUsers: [KeyTicket] = []
     /// The arguments that tell a script the sizes that channels take. Empty if there are no limits.
     let scriptLimits: [[UInt8]]
 
@@ -49,9 +51,12 @@ package final class RESPEdge: @unchecked Sendable {
     var monitors: [RESPConnection] = []
     /// True if any connection of the node is a monitor.
     var isMonitored = false
+    /// True if the use of some keys is audited.
+    let auditsKeys: Bool
 
     /// What clients with CLIENT TRACKING have read.
     var tracking = TrackingTable()
+    var trackedKeys: ShardCount
     /// The number of shards of the node, which share its limits.
     private(set) var shardCount = 1
 
@@ -82,6 +87,8 @@ package final class RESPEdge: @unchecked Sendable {
         self.node = node
         self.loop = loop
         self.broker = broker
+        trackedKeys = ShardCount(partOf: node.actions.trackedKeys)
+        auditsKeys = node.actions.commandAudit?.watchesKeys ?? false
         settings = node.settings
         budget = FlightBudget(settings, shards: 1)
         users = node.users
@@ -196,7 +203,7 @@ package final class RESPEdge: @unchecked Sendable {
         for connection in waitingForReplicas { connection.checkReplicas() }
         if case .tick(let step) = awaitingTick.popFirst()?.pipeline.awaited { step() }
         if !leaving.isEmpty { letGo() }
-        if tracking.keyCount > 0 { trimTracking() }
+        if trackedKeys.ofShard > 0 { trimTracking() }
         if now >= nextSweep {
             nextSweep = now + .seconds(1)
             metrics.commandsPerSecond = metrics.commandsTotal &- commandsAtSweep
@@ -213,6 +220,7 @@ package final class RESPEdge: @unchecked Sendable {
         users.apply(changes, revision: revision)
         // Nearly all clients keep their users.
         let others = clients.values.filter { users[$0.client.user.name] !== $0.client.user }
+        ticketsOfRemovedUsers = others.filter { users[$0.client.user.name] == nil }.compactMap(\.pipeline.ticket)
         for connection in others.sorted(by: { $0.id < $1.id }) { connection.follow(users) }
         finishInput()
     }

@@ -1,3 +1,4 @@
+import Hubs
 import Keys
 import Primitives
 import RESP
@@ -40,6 +41,10 @@ package struct RESPSettings: Sendable {
 
     /// The password of the default user, until `ACL SETUSER` changes that user. If it is empty, clients need none.
     package var password: [UInt8] = []
+    /// Without a password, nobody can log in as that user instead.
+    package var locksDefaultUser = false
+    /// That user lacks the commands that erase, list or watch all keys, or reconfigure the node.
+    package var restrictsDefaultUser = false
     /// Refusals that ACL LOG keeps (`acllog-max-len`).
     package var accessLogLength = 128
 
@@ -47,6 +52,8 @@ package struct RESPSettings: Sendable {
 
     /// Connections of the node (`maxclients`).
     package var maxClients = 10_000
+    /// The most different patterns of all shards together.
+    package var patternsPerNode = Int.max
     /// Unfinished input of a connection (`client-query-buffer-limit`).
     package var queryBuffer = 64 << 20
     package var request = RESPLimits()
@@ -158,8 +165,10 @@ package struct RESPActions: Sendable {
     package var changeUsers: ChangeUsers?
     /// Notes a change of users: the command without passwords, who sent it, and from where.
     package var audit: (@Sendable (_ command: String, _ user: String, _ address: String) -> Void)?
-    /// Tells the operator who removes all keys: the command, the user, and from where.
-    package var flushed: (@Sendable (_ command: String, _ user: String, _ address: String) -> Void)?
+    /// Nil: commands are not recorded.
+    package var commandAudit: CommandAudit?
+    /// The size of the tracking tables of all shards. Nil: each shard is on its own.
+    package var trackedKeys: (any BoundedCount)?
     /// Tells the operator that a client is turned away. `text` says who and why.
     package var refused: (@Sendable (_ refusal: RESPRefusal, _ text: () -> String) -> Void)?
     /// Notes who publishes to a channel, or subscribes to it or to a pattern. Nil: no channel is audited.

@@ -10,6 +10,12 @@ final class ServerTable: Sendable {
         private(set) var traits: Traits
         /// True if the argument after the name is always the only key.
         let hasOneKey: Bool
+        /// Its work can grow with the data.
+        let mayBeSlow: Bool
+        /// With so many arguments or more, it may set a deadline that is relative to the present.
+        private let deadlineArguments: UInt8?
+
+        func setsDeadline(argumentCount count: Int) -> Bool { deadlineArguments.map { count >= $0 } ?? false }
 
         /// Returns true if the command takes this number of arguments. The name counts as one.
         func accepts(argumentCount count: Int) -> Bool { arity >= 0 ? count == arity : count >= -arity }
@@ -43,8 +49,8 @@ final class ServerTable: Sendable {
         static let everywhere = Traits(rawValue: 1 << 12)
         /// Runs a script, whose calls are limited by the user's rules.
         static let script = Traits(rawValue: 1 << 14)
-        /// Removes all keys.
-        static let flush = Traits(rawValue: 1 << 15)
+        /// `CommandAudit` may record it, whatever its keys are.
+        static let audited = Traits(rawValue: 1 << 15)
         /// May change the replicated state, and therefore goes through the log.
         static let logged = Traits(rawValue: 1 << 13)
     }
@@ -168,6 +174,13 @@ extension ServerTable.Row {
     fileprivate init(_ command: Command, _ own: ServerCommand?) {
         arity = command.arity
         flags = command.flags
+        mayBeSlow = Array(command.name.utf8).withUnsafeBytes(KeyUnit.mayBeSlow)
+        deadlineArguments =
+            switch command.name {
+            case "set": 5
+            case "setex", "psetex", "getex", "expire", "pexpire", "hexpire", "hpexpire", "restore": 3
+            default: nil
+            }
         use =
             switch command.group {
             case .pubsub: .pubsub
@@ -189,7 +202,7 @@ extension ServerTable.Row {
             traits.insert(.everywhere)
         }
         if command.isLogged { traits.insert(.logged) }
-        if ["flushall", "flushdb"].contains(command.name) { traits.insert(.flush) }
+        if CommandAudit.administrative[String(command.name.prefix { $0 != "|" })] != nil { traits.insert(.audited) }
         if command.group != .sentinel { traits.insert(.offSentinel) }
         if command.isLogged || traits.contains(.publish) { traits.insert(.pausedAsWrite) }
         if command.group == .stream { traits.insert(.stream) }

@@ -7,7 +7,7 @@ import Primitives
 /// there. Whether that becomes a publication is decided when it is applied: the message may have been cancelled or
 /// replaced meanwhile, or a former owner may have released it already.
 extension PartitionState {
-    /// How long a message waits if its room cannot be created, because the partition has too many.
+    /// How long a message waits if the partition's last place for a room was taken while its release was under way.
     private static let postponement: UInt64 = 1000
 
     mutating func applyOrder(
@@ -22,21 +22,12 @@ extension PartitionState {
 
     private mutating func decide(_ order: RoomOrder) -> PublishOutcome {
         switch order {
-        case .schedule(let room, var message, let delay):
-            // The request is a repeat, and its message has been published in the meantime.
-            if let slot = roomIndex[room],
-                let verdict = rooms[slot].producers.verdict(
-                    producer: nil,
-                    key: message.idempotencyKey[...],
-                    epoch: rooms[slot].epoch,
-                    limits: limits
-                )
-            {
-                return verdict
-            }
-            message.due = max(message.due, now + min(delay, .max - now))
-            return schedule.add(message, to: room) ? .scheduled(message.due) : .scheduleFull
-        case .cancel(let room, let id): return .removed(schedule.remove(id, from: room) == nil ? 0 : 1)
+        case .schedule(let room, let message, let delay): return decide(message, in: room, delay: delay)
+        case .cancel(let room, let id):
+            guard schedule.remove(id, from: room) != nil else { return .removed(0) }
+            // The message may have kept its room from ending.
+            if let slot = roomIndex[room], rooms[slot].isEmpty { vacancies.set(slot, to: now) }
+            return .removed(1)
         case .clearTable(let room): return .removed(UInt64(clearTable(of: room)))
         case .clear(let room):
             guard let slot = roomIndex[room] else { return .removed(0) }
@@ -48,6 +39,28 @@ extension PartitionState {
             expire(slot)
             return .removed(count)
         }
+    }
+
+    private mutating func decide(_ request: ScheduledMessage, in name: RoomName, delay: UInt64) -> PublishOutcome {
+        let author = request.author
+        if author.isKnown { adopt(PartitionState.identityFormat) }
+        // The request is a repeat, and its message has been published in the meantime.
+        if let slot = roomIndex[name],
+            let offset = rooms[slot].producers.offset(ofKey: request.idempotencyKey[...], of: author.user)
+        {
+            return .duplicate(Position(epoch: rooms[slot].epoch, offset: offset))
+        }
+        receipts.expire(now: now, window: limits.keyWindow)
+        let hasReceipts = format >= PartitionState.identityFormat
+        let fingerprint = hasReceipts ? ScheduleReceipts.fingerprint(of: request, in: name, delay: delay) : nil
+        if let fingerprint, let due = receipts[fingerprint] { return .scheduled(due) }
+        // The room counts against the user's limit from now on, while the user can still be refused.
+        if author.limits.rooms > 0, room(name, by: author) == nil { return refusalOfRoom(by: author) ?? .limitReached }
+        var message = request
+        message.due = max(message.due, now + min(delay, .max - now))
+        guard schedule.add(message, to: name) else { return .scheduleFull }
+        if let fingerprint { receipts.add(fingerprint, due: message.due, at: now) }
+        return .scheduled(message.due)
     }
 
     /// - Parameter ordinal: the position of the release among the entry's publishes.
@@ -62,7 +75,7 @@ extension PartitionState {
             var message = schedule.remove(release.id, from: command.room)
         {
             if let slot = room(command.room) {
-                if command.idempotencyKey.isEmpty || !rooms[slot].producers.knows(command.idempotencyKey) {
+                if rooms[slot].producers.offset(ofKey: command.idempotencyKey, of: command.author.user) == nil {
                     let publication = append(command, to: slot, index: index, ordinal: ordinal)
                     return effects.append(.released(command.room, epoch: rooms[slot].epoch, publication))
                 }
@@ -77,17 +90,56 @@ extension PartitionState {
 
     // MARK: For the owner
 
+    /// The rooms that have scheduled messages. They need not exist yet.
+    package var scheduledRooms: [RoomName] { schedule.rooms }
     package var scheduledCount: Int { schedule.count }
 
-    /// When the next scheduled message is due, without those that `takeRelease` has returned.
-    package var nextRelease: Timestamp? { schedule.nextDue }
+    /// The size of the scheduled messages in memory.
+    package var scheduledBytes: Int { schedule.bytes }
+    /// The messages that are due, but wait because the partition cannot take another room.
+    package var blockedCount: Int { schedule.blockedCount }
+
+    package func isReleaseDue(at time: Timestamp) -> Bool {
+        schedule.nextDue ?? .max <= time || schedule.blockedCount > 0 && roomCount < roomLimit
+    }
+
+    /// Returns releases of due messages, until `limit` units of work are reached. Those of the last call should be
+    /// applied by now. A message for which no room can be created waits for one without any entry in the log.
+    ///
+    /// - Parameter cost: is given each release and its message's time, and returns its units besides the first.
+    package mutating func takeReleases(
+        at time: Timestamp,
+        limit: Int,
+        cost: (Release, Timestamp) -> Int
+    ) -> (releases: [Release], units: Int) {
+        var (releases, units): ([Release], Int) = ([], 0)
+        var newRooms: Set<RoomName> = []
+        while units < limit {
+            let hasSpace = roomCount + newRooms.count < roomLimit
+            if hasSpace { schedule.unblockFirst() }
+            guard let room = schedule.dueRoom(at: time), let due = schedule.nextDue else { break }
+            units += 1
+            if roomIndex[room] == nil, !newRooms.contains(room) {
+                guard hasSpace else {
+                    schedule.blockFirst()
+                    continue
+                }
+                newRooms.insert(room)
+                schedule.unblock(room)
+            }
+            guard let release = takeRelease(at: time) else { break }
+            releases.append(release)
+            units += cost(release, due)
+        }
+        return (releases, units)
+    }
 
     /// Returns the command that publishes the first scheduled message that is due at `time`. That it was taken is the
     /// owner's own note, and not part of the replicated state.
     package mutating func takeRelease(at time: Timestamp) -> Release? {
         schedule.takeDue(at: time).map { row in
             let (key, body) = (row.message.idempotencyKey[...], row.message.body[...])
-            let command = PublishCommand(room: row.room, idempotencyKey: key, body: body)
+            let command = PublishCommand(room: row.room, idempotencyKey: key, body: body, author: row.message.author)
             return Release(id: row.message.id, serial: row.serial, command: command)
         }
     }

@@ -2,6 +2,9 @@ import DequeModule
 import Primitives
 
 extension PartitionState {
+    private var hasSlots: Bool { format > PartitionState.firstFormat }
+    private var hasIdentity: Bool { format >= PartitionState.identityFormat }
+
     /// Encodes the state at `applied`, without the messages. Equal replicas produce equal bytes.
     ///
     /// Formats:
@@ -9,6 +12,8 @@ extension PartitionState {
     /// - 2 stores for each cursor whether it belongs to a former epoch.
     /// - 3 adds eras and free room slots, and stores for each mark whether its messages were moved.
     /// - 4 stores for each cursor whether it has no user yet.
+    /// - 5 adds former epochs, the details of cursors, schedule receipts, and the users of rooms, producers,
+    ///   idempotency keys and scheduled messages.
     ///
     /// The schedule and the tables follow at the end once they are used, which takes feature level 3.
     package func encodeSnapshot() -> [UInt8] {
@@ -21,7 +26,6 @@ extension PartitionState {
         writer.write(UInt8(namespaces == nil ? 0 : 1))
         namespaces?.encode(into: &writer)
         writer.writeVarint(UInt64(rooms.count))
-        let hasSlots = format > PartitionState.firstFormat
         if hasSlots {
             writer.writeVarint(UInt64(freeSlots.count))
             for slot in freeSlots { writer.writeVarint(UInt64(slot)) }
@@ -34,9 +38,20 @@ extension PartitionState {
                 writer.writeVarint(milestone.clock)
             }
         }
+        let kinds = StateKind.allCases
         for room in rooms where room.epoch != 0 {
+            for kind in kinds { encode(kind, of: room, into: &writer) }
+        }
+        for kind in kinds { encode(kind, into: &writer) }
+        return writer.bytes
+    }
+
+    private func encode(_ kind: StateKind, of room: Room, into writer: inout ByteWriter) {
+        switch kind {
+        case .rooms:
             writer.writeBytes(room.name.bytes)
             writer.write(room.epoch)
+        case .messages:
             writer.writeVarint(room.first)
             writer.writeVarint(room.next)
             writer.writeVarint(room.bytes)
@@ -50,24 +65,40 @@ extension PartitionState {
                 writer.writeVarint(mark.bytesBefore)
                 if hasSlots { writer.write(UInt8(mark.isMoved ? 1 : 0)) }
             }
-            room.producers.encode(into: &writer)
+            if hasIdentity {
+                room.lineage.encode(into: &writer)
+                writer.writeVarint(room.creator.rawValue)
+            }
+        case .deduplication: room.producers.encode(into: &writer, withUsers: hasIdentity)
+        case .cursors:
             writer.writeVarint(UInt64(room.cursors.count))
             for cursor in room.cursors.rows {
                 writer.writeBytes(cursor.consumer)
                 writer.writeVarint(cursor.offset)
                 writer.writeVarint(cursor.lastTime)
                 writer.write(UInt8(cursor.isOfFormerEpoch ? 1 : 0) | (cursor.isUnowned ? 2 : 0))
+                if hasIdentity { cursor.details.encode(into: &writer) }
             }
+        case .scheduled, .tableKeys, .keys, .functions, .users, .revocations: break
         }
-        relays.encode(into: &writer)
-        writer.writeVarint(UInt64(rejected.count))
-        for row in rejected {
-            writer.writeVarint(row.index)
-            writer.writeVarint(UInt64(row.ordinal))
+    }
+
+    /// Encodes what the partition keeps for all rooms together.
+    private func encode(_ kind: StateKind, into writer: inout ByteWriter) {
+        switch kind {
+        case .deduplication:
+            relays.encode(into: &writer)
+            writer.writeVarint(UInt64(rejected.count))
+            for row in rejected {
+                writer.writeVarint(row.index)
+                writer.writeVarint(UInt64(row.ordinal))
+            }
+        case .scheduled:
+            if hasIdentity { receipts.encode(into: &writer) }
+            if !schedule.isUnused || !tables.isEmpty { schedule.encode(into: &writer, withUsers: hasIdentity) }
+        case .tableKeys: if !tables.isEmpty { encodeTables(into: &writer) }
+        case .rooms, .messages, .cursors, .keys, .functions, .users, .revocations: break
         }
-        if !schedule.isUnused || !tables.isEmpty { schedule.encode(into: &writer) }
-        if !tables.isEmpty { encodeTables(into: &writer) }
-        return writer.bytes
     }
 
     package init(
@@ -103,7 +134,6 @@ extension PartitionState {
         if try reader.readByte() == 1 { namespaces = try NamespaceTable(from: &reader) }
         // A room takes several bytes, a free slot at least one.
         let count = try reader.readCount(limit: min(1 << 30, reader.remaining), "rooms")
-        let hasSlots = format > PartitionState.firstFormat
         rooms = Array(repeating: .free, count: count)
         var isFree = [Bool](repeating: false, count: count)
         if hasSlots {
@@ -144,7 +174,12 @@ extension PartitionState {
                     )
                 )
             }
-            room.producers = try ProducerTable(from: &reader)
+            if hasIdentity {
+                room.lineage = try EpochLineage(from: &reader)
+                room.creator = UserKey(rawValue: try reader.readVarint())
+                countRooms(of: room.creator, by: 1)
+            }
+            room.producers = try ProducerTable(from: &reader, withUsers: hasIdentity)
             for _ in 0..<(try reader.readCount(limit: PartitionState.cursorsPerRoom, "cursors")) {
                 let consumer = try reader.readBytes(limit: ConsumerName.limit, "consumer")
                 let (offset, lastTime) = (try reader.readVarint(), try reader.readVarint())
@@ -155,7 +190,8 @@ extension PartitionState {
                         offset: offset,
                         lastTime: lastTime,
                         isOfFormerEpoch: flags & 1 != 0,
-                        isUnowned: flags & 2 != 0
+                        isUnowned: flags & 2 != 0,
+                        details: hasIdentity ? try CursorDetails(from: &reader) : CursorDetails()
                     )
                 )
             }
@@ -177,7 +213,8 @@ extension PartitionState {
                 Rejected(index: try reader.readVarint(), ordinal: UInt32(clamping: try reader.readVarint()))
             )
         }
-        if !reader.isAtEnd { schedule = try Schedule(from: &reader) }
+        if hasIdentity { receipts = try ScheduleReceipts(from: &reader) }
+        if !reader.isAtEnd { schedule = try Schedule(from: &reader, withUsers: hasIdentity) }
         if !reader.isAtEnd { try restoreTables(from: &reader) }
         try reader.expectEnd()
     }

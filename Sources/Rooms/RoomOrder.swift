@@ -30,6 +30,20 @@ package enum RoomOrder: Equatable, Sendable {
     /// Whether a command of a relay's stream is an order.
     static func isEncoded(in command: UnsafeRawBufferPointer) -> Bool { command.first ?? 0 >= Tag.schedule.rawValue }
 
+    /// Whether a command of a relay's stream removes something, and stores nothing: an order, or a table's change.
+    package static func onlyRemoves(_ command: ArraySlice<UInt8>) -> Bool {
+        command.withUnsafeBytes { raw in
+            guard isEncoded(in: raw) else {
+                guard let change = try? PublishCommand(decoding: raw, of: command) else { return false }
+                return change.terms != nil && MessageBody.isRemoval(change.body)
+            }
+            switch try? RoomOrder(decoding: raw) {
+            case .cancel, .clear, .clearTable: return true
+            default: return false
+            }
+        }
+    }
+
     package func encoded() -> [UInt8] {
         var writer = ByteWriter()
         func begin(_ tag: Tag) {
@@ -41,6 +55,7 @@ package enum RoomOrder: Equatable, Sendable {
             begin(.schedule)
             writer.writeVarint(delay)
             message.encode(into: &writer)
+            if message.author.isKnown { message.author.encode(into: &writer) }
         case .cancel(_, let id):
             begin(.cancel)
             writer.writeBytes(id)
@@ -57,7 +72,9 @@ package enum RoomOrder: Equatable, Sendable {
         switch Tag(rawValue: tag) {
         case .schedule:
             let delay = try reader.readVarint()
-            self = .schedule(room, try ScheduledMessage(from: &reader), delay: delay)
+            var message = try ScheduledMessage(from: &reader)
+            if !reader.isAtEnd { message.author = try Author(from: &reader) }
+            self = .schedule(room, message, delay: delay)
         case .cancel: self = .cancel(room, id: try reader.readBytes(limit: ScheduledMessage.idLimit, "schedule id"))
         case .clear: self = .clear(room)
         case .clearTable: self = .clearTable(room)

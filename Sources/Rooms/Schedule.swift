@@ -26,10 +26,14 @@ package struct Schedule: Sendable {
     private var slots: [RoomName: [[UInt8]: Int]] = [:]
     /// By time. An owner takes messages out when it proposes to publish them.
     private var queue = SlotQueue()
+    /// The messages that an owner has found due while their rooms could not be created. They are not in `queue`.
+    private var blocked = SlotQueue()
     private var lastSerial: UInt64 = 0
-    private var bytes = 0
+    private(set) var bytes = 0
 
     var count: Int { rows.count - freeSlots.count }
+    var blockedCount: Int { blocked.count }
+    var rooms: [RoomName] { Array(slots.keys) }
     var isUnused: Bool { lastSerial == 0 }
     /// The time of the first message that is not taken.
     var nextDue: Timestamp? { queue.first?.key }
@@ -57,6 +61,8 @@ package struct Schedule: Sendable {
         queue.set(slot, to: row.message.due, rank: UInt32(truncatingIfNeeded: row.serial))
     }
 
+    func hasMessages(for room: RoomName) -> Bool { slots[room] != nil }
+
     func serial(of id: [UInt8], in room: RoomName) -> UInt64? { slots[room]?[id].flatMap { rows[$0]?.serial } }
 
     /// Returns the message if it was there.
@@ -64,9 +70,10 @@ package struct Schedule: Sendable {
         guard let slot = slots[room]?.removeValue(forKey: id), let row = rows[slot].take() else { return nil }
         if slots[room]?.isEmpty == true { slots[room] = nil }
         queue.remove(slot)
+        blocked.remove(slot)
         freeSlots.append(slot)
         bytes -= row.weight
-        if count == 0 { (rows, freeSlots, slots, queue) = ([], [], [:], SlotQueue()) }
+        if count == 0 { (rows, freeSlots, slots, queue, blocked) = ([], [], [:], SlotQueue(), SlotQueue()) }
         return row.message
     }
 
@@ -79,8 +86,34 @@ package struct Schedule: Sendable {
         return rows[first.slot]
     }
 
-    /// Makes the messages that were taken due again.
+    /// The room of the message that `takeDue` would return.
+    func dueRoom(at time: Timestamp) -> RoomName? { queue.first.flatMap { $0.key <= time ? rows[$0.slot]?.room : nil } }
+
+    /// Sets the first message aside until it is unblocked.
+    mutating func blockFirst() {
+        guard let (slot, due) = queue.first, let row = rows[slot] else { return }
+        queue.remove(slot)
+        blocked.set(slot, to: due, rank: UInt32(truncatingIfNeeded: row.serial))
+    }
+
+    /// Unblocks the room of the first blocked message, unless another message comes before that one.
+    mutating func unblockFirst() {
+        guard let row = blocked.first.flatMap({ rows[$0.slot] }) else { return }
+        if let other = queue.first.flatMap({ rows[$0.slot] }), other.place < row.place { return }
+        unblock(row.room)
+    }
+
+    mutating func unblock(_ room: RoomName) {
+        guard blocked.count > 0, let all = slots[room] else { return }
+        for slot in all.values where blocked.key(of: slot) != nil {
+            blocked.remove(slot)
+            if let row = rows[slot] { enqueue(row, slot) }
+        }
+    }
+
+    /// Makes the messages that were taken or blocked due again.
     mutating func putBack() {
+        blocked = SlotQueue()
         guard queue.count < count else { return }
         for slot in rows.indices where queue.key(of: slot) == nil {
             if let row = rows[slot] { enqueue(row, slot) }
@@ -121,24 +154,26 @@ package struct Schedule: Sendable {
 
     // MARK: Bytes
 
-    func encode(into writer: inout ByteWriter) {
+    func encode(into writer: inout ByteWriter, withUsers: Bool) {
         writer.writeVarint(lastSerial)
         writer.writeVarint(UInt64(count))
         for row in rows.compactMap({ $0 }).sorted(by: { $0.serial < $1.serial }) {
             writer.writeVarint(row.serial)
             writer.writeBytes(row.room.bytes)
             row.message.encode(into: &writer)
+            if withUsers { row.message.author.encode(into: &writer) }
         }
     }
 
     init() {}
 
-    init(from reader: inout ByteReader) throws(DecodeError) {
+    init(from reader: inout ByteReader, withUsers: Bool) throws(DecodeError) {
         lastSerial = try reader.readVarint()
         for _ in 0..<(try reader.readCount(limit: reader.remaining, "scheduled messages")) {
             let number = try reader.readVarint()
             let room = RoomName(try reader.readBytes(limit: 1024, "room"))
-            let message = try ScheduledMessage(from: &reader)
+            var message = try ScheduledMessage(from: &reader)
+            if withUsers { message.author = try Author(from: &reader) }
             guard number <= lastSerial, serial(of: message.id, in: room) == nil else { throw .malformed("schedule") }
             insert(Row(room: room, message: message, serial: number))
         }

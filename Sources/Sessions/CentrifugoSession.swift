@@ -74,7 +74,7 @@ final class CentrifugoSession: ClientSession {
 
     override func ended() {
         pausedFrame = nil
-        redeliveries = [:]
+        for room in redeliveries.keys.sorted() { endRedelivery(in: room) }
         state = .connected
     }
 
@@ -368,6 +368,7 @@ final class CentrifugoSession: ClientSession {
             if let gap = success.gap { connecting.gaps.append((gap, name, success.epoch)) }
             state = .connecting(connecting)
             if connecting.rooms.allSatisfy({ $0.result != nil }) { finishConnect() }
+        case .failure(.namespaceFull): close(Disconnect(code: 3013, reason: "a namespace has too many connections"))
         case .failure:
             // If a room is missing, its messages would be lost unnoticed. So the connection fails, and the client
             // reconnects.
@@ -411,7 +412,7 @@ final class CentrifugoSession: ClientSession {
         if !request.unsupported.isEmpty {
             return reply(id, PublishRequest.refusal(of: request.unsupported.map(\.description)))
         }
-        if request.acknowledgement?.cursor.contains(ConsumerName.separator) == true { return reply(id, .badRequest) }
+        if let wanted = request.acknowledgement, let error = refusal(of: wanted, in: name) { return reply(id, error) }
         if request.map.kind == .clients || request.map.kind == .users { return followRoster(id, request) }
         var token: TokenClaims?
         if request.token.isEmpty {
@@ -455,10 +456,12 @@ final class CentrifugoSession: ClientSession {
         if !isServerSide { membership.map = request?.map.kind ?? .none }
         membership.rejectsUnrecovered = request?.rejectsUnrecovered == true || membership.map == .keys
         membership.wantsJoinLeave = request?.wantsJoinLeave == true
-        if let wanted = request?.acknowledgement {
+        if let wanted = request?.acknowledgement, !isServerSide || refusal(of: wanted, in: name) == nil {
             let most = edge.configuration.ackWindow
             let window = wanted.window == 0 ? most : min(wanted.window, most)
             options.ackWindow = window
+            options.maxAttempts = redeliveryRules(of: membership)?.lastAttempt ?? .max
+            options.author = edge.cursorAuthor(identity)
             let isOwn = identity.isAuthenticated && !wanted.isShared && !wanted.cursor.isEmpty
             options.consumer = ConsumerName.make(wanted.cursor, of: isOwn ? identity.user : [])
             membership.ackWindow = window
@@ -545,7 +548,9 @@ final class CentrifugoSession: ClientSession {
             rest.removeFirst()
             budget -= next.body.count + 128
             result.offset = next.offset
-            if let outgoing = edge.outgoing(next, room: room) { result.publications.append(outgoing) }
+            guard var outgoing = edge.outgoing(next, room: room) else { continue }
+            outgoing.attempt = redeliveries[room]?.attempt(at: next.offset) ?? 0
+            result.publications.append(outgoing)
         }
     }
 
@@ -553,11 +558,10 @@ final class CentrifugoSession: ClientSession {
         beginRedelivery(membership, success)
     }
 
-    override func left(_ room: HubRoomID) { if !redeliveries.isEmpty { redeliveries[room] = nil } }
+    override func left(_ room: HubRoomID) { if !redeliveries.isEmpty { endRedelivery(in: room) } }
 
-    override func wasHanded(_ offset: UInt64, in room: HubRoomID, isStale: Bool) {
-        guard !redeliveries.isEmpty else { return }
-        change(redeliveryIn: room) { $0.hand(upTo: offset, at: edge.now, isStale: isStale) }
+    override func wasHanded(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 {
+        redeliveries.isEmpty ? 0 : watch(offset, in: room, isStale: isStale)
     }
 
     override func gaveUp(_ number: UInt64) {

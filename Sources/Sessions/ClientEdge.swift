@@ -40,7 +40,7 @@ package final class ClientEdge {
     package var namesSenders = false
     /// They can also read what a publication says of its sender in the room.
     package var describesSenders = false
-    /// When the allowance for new WebSockets is full again.
+    /// When the allowance for new WebSockets is full again, if the shard is on its own.
     private var upgradesFullAt: UInt64 = 0
 
     private(set) var now: Instant
@@ -56,7 +56,9 @@ package final class ClientEdge {
     /// HTTP connections that call the server API, by the slot of their session at the broker.
     private var publishers: [UInt32: HTTPExchange] = [:]
     /// The number of connections that were only accepted to refuse their requests.
-    private var refused = 0
+    private var refused: ShardCount
+    /// The number of all other connections.
+    private var admitted: ShardCount
     /// Sessions that a drain has asked to leave, and that still wait for replies or output.
     private var leaving: [ClientSession] = []
     /// The next connection that a drain will ask to leave.
@@ -80,9 +82,11 @@ package final class ClientEdge {
     private var lastDelivered: EncodedPublication?
     var presencePushes = PresencePushes()
     var rosterMaps = RosterMaps()
+    var pages = EncodedPages()
     var reports = RoomReports()
 
     private var resumable: [ClientSession] = []
+    private var drainNotices = DrainNotices()
     private var closing: [(session: ClientSession, disconnect: Disconnect)] = []
     private lazy var chance = Xoshiro256(seed: loop.randomNumber())
     private var lastRequest: UInt32 = 0
@@ -93,10 +97,16 @@ package final class ClientEdge {
         self.configuration = configuration
         self.loop = loop
         self.broker = broker
+        refused = ShardCount(partOf: configuration.nodeRefusedConnections)
+        admitted = ShardCount(partOf: configuration.nodeConnections)
         var limits = ClientProtocolLimits()
         limits.channel = configuration.roomNameBytes
         protocolLimits = limits
-        namespaces = NamespaceIndex(configuration.namespaces, knowsUsers: configuration.knowsUsers)
+        namespaces = NamespaceIndex(
+            configuration.namespaces,
+            knowsUsers: configuration.knowsUsers,
+            deniesByDefault: configuration.deniesByDefault
+        )
         heartbeat = Heartbeat(pingInterval: configuration.pingInterval, pingTimeout: configuration.pingTimeout)
         now = loop.now
         wall = loop.wall
@@ -115,9 +125,9 @@ package final class ClientEdge {
     package func accept(_ stream: any ByteStreamOutput, isShort: Bool, isLast: Bool) -> ClientConnection? {
         readClocks()
         guard !isStopping else { return nil }
-        let admission = admission(isShort: isShort)
+        let admission = admit(isShort: isShort)
         // Refused clients get an answer with the reason, up to a limit of such connections.
-        if admission == .refused, refused >= 256 || isLast {
+        if admission == .refused, isLast || !refused.increment(upTo: 256) {
             metrics.refusedByStatus[HTTPStatus.serviceUnavailable.rawValue, default: 0] += 1
             if !isDraining { note(.limit, "the node has no room for connections", client: stream.peerAddress) }
             return nil
@@ -140,15 +150,14 @@ package final class ClientEdge {
         connections[Int(index)] = connection
         metrics.activeConnections += 1
         metrics.connectionsTotal += 1
-        if admission == .refused { refused += 1 }
         connection.start()
         return connection
     }
 
-    private func admission(isShort: Bool) -> ClientConnection.Admission {
-        let count = metrics.activeConnections - refused
-        if isDraining || isShort || count >= configuration.maxConnections { return .refused }
-        let isCrowded = configuration.redirectAbove > 0 && count >= configuration.redirectAbove
+    /// Counts a new connection as admitted, unless it is refused.
+    private func admit(isShort: Bool) -> ClientConnection.Admission {
+        guard !isDraining, !isShort, admitted.increment(upTo: configuration.maxConnections) else { return .refused }
+        let isCrowded = configuration.redirectAbove > 0 && admitted.ofNode > configuration.redirectAbove
         return isCrowded && !redirectTargets.isEmpty ? .redirected : .open
     }
 
@@ -161,7 +170,10 @@ package final class ClientEdge {
     func redirectTarget() -> RedirectTargets.Target? { redirectTargets.choose(chance.next(), chance.next()) }
 
     /// Returns false if there were too many new WebSockets in the last second.
-    func takeUpgrade() -> Bool { configuration.upgradeRate?.take(&upgradesFullAt, now: now) ?? true }
+    func takeUpgrade() -> Bool {
+        guard let rate = configuration.upgradeRate else { return true }
+        return configuration.nodeUpgrades?.take(rate, at: now) ?? rate.take(&upgradesFullAt, now: now)
+    }
 
     /// Returns the seconds after which a refused client may try again.
     func retryAfter() -> UInt64 {
@@ -181,6 +193,7 @@ package final class ClientEdge {
         metrics.activeSessions -= 1
         sessions[Int(session.id.slot)] = nil
         delivery.close(session.id.slot)
+        drainNotices.forget(session.id)
         broker.closeSession(session.id)
         calledBroker()
     }
@@ -207,7 +220,7 @@ package final class ClientEdge {
         connections[index] = nil
         freeIndices.append(connection.entry.index)
         metrics.activeConnections -= 1
-        if connection.admission == .refused { refused -= 1 }
+        if connection.admission == .refused { refused.decrement() } else { admitted.decrement() }
         if let code { metrics.closedByCode[code, default: 0] += 1 }
         finishInput()
     }
@@ -232,17 +245,28 @@ package final class ClientEdge {
         publishers[id.slot].flatMap { $0.session == id ? $0 : nil }
     }
 
-    /// Ends the sessions of users whose tokens are revoked, and refuses these tokens from here on.
-    package func use(_ revocations: Revocations) {
+    /// Ends all sessions of newly revoked users, whatever dates their tokens have, and refuses revoked tokens from here
+    /// on.
+    ///
+    /// - Returns: by user, the latest date of these sessions' tokens that is still in the future. Their issuer's clock
+    ///   is ahead, so the revocation has to be extended to cover them.
+    package func use(_ revocations: Revocations) -> [[UInt8]: Timestamp] {
+        let former = self.revocations
         self.revocations = revocations
         readClocks()
-        for session in sessions {
-            guard let session, session.identity.isAuthenticated,
-                revocations.cover(session.identity.user, since: session.identity.issued)
-            else { continue }
+        var postdated: [[UInt8]: Timestamp] = [:]
+        for case let session? in sessions where session.identity.isAuthenticated {
+            let user = session.identity.user
+            guard revocations.hasRevoked(user, since: former) else { continue }
+            // A node that was cut off learns of a revocation late, when the user may have logged in again.
+            let connected = wall - min(wall, (now - session.connection.acceptedAt).milliseconds + 1000)
+            let issued = session.identity.issued ?? 0
+            guard issued > wall || revocations.cover(user, since: min(connected, issued)) else { continue }
+            if issued > postdated[user] ?? wall { postdated[user] = issued }
             session.close(.forceDisconnect)
         }
         finishInput()
+        return postdated
     }
 
     // MARK: Time
@@ -258,9 +282,13 @@ package final class ClientEdge {
         if lastTick + .seconds(1) < now { catchUpEnd = now + .seconds(1) }
         lastTick = now
         let isCatchingUp = now < catchUpEnd
-        due.removeAll(keepingCapacity: true)
         wheel.advance(to: now, due: &due)
+        // Thousands of tokens or pongs may be overdue at once. The rest of them waits for the next tick.
+        let fewestSessions = metrics.activeSessions - ClientEdge.timeoutsPerTick
+        var checked = 0
         for entry in due {
+            guard metrics.activeSessions > fewestSessions else { break }
+            checked += 1
             guard generations[Int(entry.index)] == entry.generation, let connection = connections[Int(entry.index)],
                 connection.armed <= now
             else { continue }
@@ -268,7 +296,11 @@ package final class ClientEdge {
             let next = isCatchingUp ? catchUpEnd : connection.onTimer()
             if next < .distantFuture { arm(connection, at: next) }
         }
+        due.removeFirst(checked)
         resumeWaiting()
+        if !drainNotices.isEmpty, !broker.isBackedUp {
+            for session in drainNotices.takeNext().compactMap(session) { session.send(session.appendDrain) }
+        }
         if !presencePushes.isEmpty { catchUpOnPresence() }
         if rosterMaps.count > 0 { tickRosterMaps() }
         if !leaving.isEmpty { letGo() }
@@ -286,6 +318,7 @@ package final class ClientEdge {
     }
 
     private static let longestWait = Interval.seconds(50)
+    private static let timeoutsPerTick = 256
 
     /// Returns a random time in the second half of the first interval, so that clients that connected together are not
     /// all pinged at once.
@@ -358,6 +391,7 @@ package final class ClientEdge {
             }
         case .published(let token, let result):
             if let session = session(token.session) {
+                if case .failure(.busy) = result { drainNotices.noteRefusal(of: session.id) }
                 session.published(token.command, result)
                 session.answered()
             } else {
@@ -435,7 +469,6 @@ package final class ClientEdge {
     private func broadcast(_ room: HubRoomID, _ publication: Publication) {
         let record = record(of: room)
         let subscribers = broker.liveSubscribers(of: room)
-        metrics.broadcasts += 1
         if publication.isStale(at: wall) {
             metrics.drop(record.deliveryClass, .stale, UInt64(subscribers.count))
             return
@@ -450,27 +483,50 @@ package final class ClientEdge {
                 session.enqueueBehind(encoded.frame(as: session.form))
             }
         }
+        if encoded.isSkipped { return metrics.drop(record.deliveryClass, .size, UInt64(served)) }
         if record.countsDeliveries { count(in: room) { $0.delivered += UInt64(served) } }
         let latency = wall > publication.timestamp ? wall - publication.timestamp : 0
         metrics.latency.add(.milliseconds(latency), count: served)
     }
 
-    private func encode(_ publication: Publication, _ room: HubRoomID, _ record: RoomRecord) -> EncodedPublication {
-        EncodedPublication(publication, room: room, record: record, ids: &messageIDs, deflater: deflater)
+    private func encode(_ publication: Publication, _ room: HubRoomID, _ record: RoomRecord, maySkip: Bool = true)
+        -> EncodedPublication
+    {
+        EncodedPublication(
+            publication,
+            room: room,
+            record: record,
+            ids: &messageIDs,
+            deflater: deflater,
+            writeLimit: maySkip ? max(configuration.writeLimit, configuration.maxSize) : .max
+        )
     }
 
     /// Delivers one message to one session.
     func deliver(_ publication: Publication, room: HubRoomID, to session: ClientSession) {
         let record = record(of: room)
         let isStale = publication.isStale(at: wall)
-        session.wasHanded(publication.offset, in: room, isStale: isStale)
+        let attempt = session.wasHanded(publication.offset, in: room, isStale: isStale)
         if isStale { return metrics.drop(record.deliveryClass, .stale) }
         if session.isPaused(room) { return }
         if record.countsDeliveries { count(in: room) { $0.delivered += 1 } }
+        guard attempt == 0 else {
+            var again = encode(publication, room, record)
+            again.attempt = attempt
+            return session.enqueue(again.frame(as: session.form))
+        }
         if lastDelivered?.isSame(publication, room: room, epoch: record.epoch) != true {
             lastDelivered = encode(publication, room, record)
         }
-        if let frame = lastDelivered?.frame(as: session.form) { session.enqueue(frame) }
+        guard lastDelivered?.isSkipped == true else {
+            if let frame = lastDelivered?.frame(as: session.form) { session.enqueue(frame) }
+            return
+        }
+        // A consumer that acknowledges must lose nothing, and its window bounds what waits for it.
+        let isConsumer = session.memberships.contains { $0.room == room && $0.ackWindow != nil }
+        var encoded = encode(publication, room, record, maySkip: !isConsumer)
+        if encoded.isSkipped { metrics.drop(record.deliveryClass, .size) }
+        session.enqueue(encoded.frame(as: session.form))
     }
 
     /// Returns a publication for a reply, or nil if it has expired.
@@ -482,7 +538,8 @@ package final class ClientEdge {
         }
         if record.countsDeliveries { count(in: room) { $0.delivered += 1 } }
         var id: [UInt8] = []
-        messageIDs.append(epoch: record.epoch, offset: publication.offset, isStored: record.isStored, to: &id)
+        let origin = publication.origin(in: record.epoch)
+        messageIDs.append(epoch: origin, offset: publication.offset, isStored: record.isStored, to: &id)
         return EncodedPublication.outgoing(publication, isStored: record.isStored, id: id)
     }
 
@@ -506,7 +563,7 @@ package final class ClientEdge {
     /// Returns a publication for a history. Histories include expired messages.
     func outgoing(_ publication: Publication, epoch: UInt64) -> OutgoingPublication {
         var id: [UInt8] = []
-        messageIDs.append(epoch: epoch, offset: publication.offset, isStored: true, to: &id)
+        messageIDs.append(epoch: publication.origin(in: epoch), offset: publication.offset, isStored: true, to: &id)
         return EncodedPublication.outgoing(publication, isStored: true, id: id)
     }
 
@@ -554,9 +611,9 @@ package final class ClientEdge {
     // MARK: Drain
 
     /// The number of connections that a drain has to wait for.
-    package var clientsLeft: Int { metrics.activeConnections - refused }
+    package var clientsLeft: Int { admitted.ofShard }
     /// The next client will be refused.
-    package var isFull: Bool { clientsLeft >= configuration.maxConnections }
+    package var isFull: Bool { admitted.ofNode >= configuration.maxConnections }
 
     /// Stops admitting clients. The present ones stay until `move` and `cut`.
     package func retire() {

@@ -124,13 +124,15 @@ class ClientSession {
     func entered(_ membership: Membership, _ success: Hubs.SubscribeResult) {}
     func left(_ room: HubRoomID) {}
     /// A message is on its way to this session alone, as are all those of a subscription with acknowledgements.
-    func wasHanded(_ offset: UInt64, in room: HubRoomID, isStale: Bool) {}
+    /// Returns the number of the attempt if the message comes again, and otherwise 0.
+    func wasHanded(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 { 0 }
     /// The session left a room before the broker had answered its subscribe.
     func gaveUp(_ number: UInt64) {}
     /// The room's history has started anew, and the session is no longer in the room.
     func lost(_ membership: Membership) {}
     func appendGap(_ gap: Gap, _ room: RoomRecord, to out: inout [UInt8]) {}
     func appendDropped(_ count: UInt64, room: ArraySlice<UInt8>, to out: inout [UInt8]) {}
+    func appendDrain(to out: inout [UInt8]) { PushEncoder.appendDrain(as: format, to: &out) }
     /// A complete frame that the client has to answer.
     var pingFrame: [UInt8] { [] }
     /// The reason for closing sessions when the node stops or is drained. Its code makes clients reconnect, to another
@@ -196,9 +198,11 @@ class ClientSession {
     /// The client has answered a ping.
     final func noteAlive() { (pongDeadline, edge.metrics.lastPong) = (.distantFuture, edge.wall) }
 
-    /// Requests beyond `max_queue` stay unread.
+    /// Requests beyond `max_queue` stay unread, and all but the first while the node is backed up.
     private final var isBlocked: Bool { !mayRequest || hasPausedInput }
-    final var mayRequest: Bool { outstanding < edge.configuration.maxQueue }
+    final var mayRequest: Bool {
+        outstanding == 0 || outstanding < edge.configuration.maxQueue && !edge.broker.isBackedUp
+    }
 
     final var mustPauseReading: Bool { isBlocked || isLeaving }
     /// Reading is paused because too many of the client's requests are unanswered.
@@ -232,7 +236,7 @@ class ClientSession {
 
     /// The same for something that only counts towards the rates.
     final func rateRefusal(in room: RoomName) -> ClientError? {
-        edge.rateRefusal(in: edge.namespaces.row(of: room), by: identity, &allowance)
+        edge.rateRefusal(in: room, namespace: edge.namespaces.row(of: room), by: identity, &allowance)
     }
 
     // MARK: Rooms
@@ -241,7 +245,9 @@ class ClientSession {
 
     /// Subscribes to a room at the broker.
     final func join(_ membership: Membership, _ options: SubscribeOptions) {
+        guard !hasEnded else { return }
         memberships.append(membership)
+        guard connection.takePlace(inNamespace: membership.namespace) else { return refuseForQuota(membership) }
         edge.audit(.read, membership.name, by: identity)
         edge.broker.subscribe(
             RequestToken(session: id, command: membership.pending ?? 0),
@@ -274,6 +280,7 @@ class ClientSession {
         departed(from: former)
         if former.room >= 0 { forget(former.room) }
         leftNamespace(former.namespace)
+        connection.releasePlace(inNamespace: former.namespace, keeping: memberships)
         _ = edge.broker.unsubscribe(id, room: name)
         edge.calledBroker()
         // The broker no longer answers the request.
@@ -301,6 +308,7 @@ class ClientSession {
         if membership.room >= 0 { forget(membership.room) }
         leftNamespace(membership.namespace)
         lost(membership)
+        connection.releasePlace(inNamespace: membership.namespace, keeping: memberships)
     }
 
     /// Removes the queued messages of a room. Returns the offset of the first one, if there was any.

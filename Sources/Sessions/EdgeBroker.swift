@@ -9,6 +9,11 @@ package protocol EdgeBroker: AnyObject {
     /// Returns nil at the shard's limit.
     func openSession() -> SessionID?
     func closeSession(_ session: SessionID)
+    /// Runs a job at once, or in a later turn if the shard's budget is used up.
+    func perform(_ share: WorkBudget.Share, _ job: @escaping WorkBudget.Job)
+
+    /// True if clients should wait for the answer to one request before their next one is read.
+    var isBackedUp: Bool { get }
 
     /// Answered by `.published`. `body` is an encoded `MessageBody`.
     func publish(
@@ -16,7 +21,8 @@ package protocol EdgeBroker: AnyObject {
         room: RoomName,
         body: ArraySlice<UInt8>,
         producer: ProducerStamp?,
-        idempotencyKey: ArraySlice<UInt8>
+        idempotencyKey: ArraySlice<UInt8>,
+        author: Author
     )
     /// Answered by `.published`.
     func order(_ token: RequestToken, _ order: RoomOrder)
@@ -36,6 +42,9 @@ package protocol EdgeBroker: AnyObject {
     func history(_ token: RequestToken, room: RoomName, since: Position?, limit: Int, reverse: Bool)
     /// Returns how many messages were acknowledged for the first time.
     func acknowledge(_ session: SessionID, room: RoomName, position: Position) throws(RequestError) -> UInt64
+    /// Stores the session's named cursor at once, with these failed attempts unless it knows of later ones.
+    /// Returns false if it has none, or below feature level 4.
+    func storeCursor(_ session: SessionID, _ room: HubRoomID, failures: FailedAttempts) -> Bool
     /// Makes a subscribed session a member of the room. If it `watches`, it is named in `.presenceChanged`.
     func enter(_ session: SessionID, room: RoomName, as member: PresenceMember, watches: Bool)
     /// Answered by `.presenceAnswered`.

@@ -10,6 +10,8 @@ package enum DropReason: Int, CaseIterable, Sendable {
     case slow
     /// Its time to live has passed.
     case stale
+    /// It is larger than `limits.write_limit`.
+    case size
 }
 
 /// Counters of one shard since its start. They are a plain value, so the admin port gets a copy.
@@ -30,7 +32,6 @@ package struct GatewayMetrics: Sendable {
     package var cut: UInt64 = 0
     package var messagesSent: UInt64 = 0
     package var messagesReceived: UInt64 = 0
-    package var broadcasts: UInt64 = 0
     /// When a client last answered a ping.
     package var lastPong: Timestamp = 0
     /// Messages that consumers have acknowledged.
@@ -44,6 +45,7 @@ package struct GatewayMetrics: Sendable {
     package var forwardFailures: UInt64 = 0
     package var forwardsGivenUp: UInt64 = 0
     package var forwardsMissed: UInt64 = 0
+    package var forwardBacklogBytes = 0
     package var sendErrors: UInt64 = 0
     package var flushes: UInt64 = 0
     package var bytesIn: UInt64 = 0

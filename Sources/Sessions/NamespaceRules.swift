@@ -13,6 +13,7 @@ struct NamespaceRules {
     var heartbeat: Heartbeat?
     var isDeflated = false
     var isAudited = false
+    var isCritical = false
     var isKeyed = false
     var reportsMembers = false
     var countsDeliveries = false
@@ -20,14 +21,8 @@ struct NamespaceRules {
 
     init() {}
 
-    init(_ namespace: GatewayNamespace, knowsUsers: Bool) {
-        access = AccessRules(
-            anonymousSubscribe: namespace.anonymousSubscribe,
-            anonymousPublish: namespace.anonymousPublish,
-            subscribeRoles: namespace.subscribeRoles,
-            publishRoles: namespace.publishRoles,
-            knowsUsers: knowsUsers
-        )
+    init(_ namespace: GatewayNamespace, knowsUsers: Bool, deniesByDefault: Bool) {
+        access = namespace.accessRules(knowsUsers: knowsUsers, deniesByDefault: deniesByDefault)
         if namespace.maxMessageSize > 0 { maxMessageSize = namespace.maxMessageSize }
         if namespace.publishRate > 0 {
             rate = RateLimit(perSecond: namespace.publishRate, burst: namespace.publishBurst)
@@ -35,6 +30,7 @@ struct NamespaceRules {
         heartbeat = namespace.heartbeat
         isDeflated = namespace.compression
         isAudited = namespace.isAudited
+        isCritical = namespace.isCritical
         isKeyed = namespace.table != nil
         reportsMembers = namespace.reportsMembers
         countsDeliveries = namespace.countsDeliveries
@@ -44,34 +40,31 @@ struct NamespaceRules {
 
 /// The rules of all namespaces, looked up by a room's name.
 struct NamespaceIndex {
-    /// Sorted by length, longest first. The last one is empty and matches all remaining rooms.
-    private let prefixes: ContiguousArray<[UInt8]>
+    private let index: PrefixIndex
+    /// Longest prefix first. The last one is empty and matches all remaining rooms.
+    private let prefixes: [[UInt8]]
     private let rules: ContiguousArray<NamespaceRules>
     /// Apart from `rules`, which each publish copies.
     private let redeliveries: [RedeliveryRules?]
     private let tables: [TableRules?]
-    /// The row where the search begins for each first byte. It skips longer prefixes that begin with another byte.
-    private let first: ContiguousArray<Int32>
     /// True if the rooms of some namespace have members.
     let haveMembers: Bool
     /// True if some namespace coalesces changes.
     let coalesceAny: Bool
 
     /// - Parameter knowsUsers: clients have tokens that say who they are.
-    init(_ namespaces: [GatewayNamespace], knowsUsers: Bool = false) {
+    init(_ namespaces: [GatewayNamespace], knowsUsers: Bool = false, deniesByDefault: Bool = false) {
         var sorted = namespaces.sorted { $0.prefix.count > $1.prefix.count }
         if sorted.last?.prefix.isEmpty != true { sorted.append(GatewayNamespace()) }
-        prefixes = ContiguousArray(sorted.map(\.prefix))
+        prefixes = sorted.map(\.prefix)
+        index = PrefixIndex(prefixes)
         haveMembers = sorted.contains { $0.presence.hasMembers }
-        rules = ContiguousArray(sorted.map { NamespaceRules($0, knowsUsers: knowsUsers) })
+        rules = ContiguousArray(
+            sorted.map { NamespaceRules($0, knowsUsers: knowsUsers, deniesByDefault: deniesByDefault) }
+        )
         redeliveries = sorted.map(\.redelivery)
         tables = sorted.map(\.table)
         coalesceAny = tables.contains { $0?.coalesces == true }
-        first = ContiguousArray(
-            (0..<256).map { byte in
-                Int32(sorted.firstIndex { $0.prefix.first.map { Int($0) == byte } ?? true } ?? sorted.count - 1)
-            }
-        )
     }
 
     var count: Int { rules.count }
@@ -79,23 +72,11 @@ struct NamespaceIndex {
     var deflates: Bool { rules.contains(where: \.isDeflated) }
 
     subscript(row: Int32) -> NamespaceRules { rules[Int(row)] }
+    func prefix(_ row: Int32) -> [UInt8] { prefixes[Int(row)] }
     func redelivery(_ row: Int32) -> RedeliveryRules? { redeliveries[Int(row)] }
     func table(_ row: Int32) -> TableRules? { tables[Int(row)] }
     func rate(_ row: Int32) -> RateLimit? { rules[Int(row)].rate }
 
     /// Returns the row of the namespace with the longest matching prefix.
-    func row(of room: RoomName) -> Int32 {
-        room.bytes.withUnsafeBytes { name in
-            guard let byte = name.first else { return Int32(prefixes.count - 1) }
-            var row = Int(first[Int(byte)])
-            while row < prefixes.count - 1 {
-                let matches = prefixes[row].withUnsafeBytes { prefix in
-                    prefix.count <= name.count && name.prefix(prefix.count).elementsEqual(prefix)
-                }
-                if matches { break }
-                row += 1
-            }
-            return Int32(row)
-        }
-    }
+    func row(of room: RoomName) -> Int32 { Int32(index.longestMatch(of: room.bytes) ?? rules.count - 1) }
 }

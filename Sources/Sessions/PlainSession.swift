@@ -94,7 +94,7 @@ final class PlainSession: ClientSession {
         guard target.count > 0 else { return refuse(.notAvailable, id) }
         // A client with a token cannot speak for others.
         var user = user
-        if identity.isAuthenticated {
+        if identity.isAuthenticated || edge.configuration.deniesByDefault {
             var name: [UInt8] = []
             JSONWriter.append(text: identity.user[...], to: &name)
             user = name[...]
@@ -107,7 +107,8 @@ final class PlainSession: ClientSession {
             room: target,
             body: MessageBody(payload: payload[...]).encoded()[...],
             producer: nil,
-            idempotencyKey: []
+            idempotencyKey: [],
+            author: edge.author(identity)
         )
         asked()
     }
@@ -211,8 +212,10 @@ final class PlainSession: ClientSession {
     // MARK: Losses
 
     override func appendGap(_ gap: Gap, _ room: RoomRecord, to out: inout [UInt8]) {
-        PlainNotice.appendGap(gap, room: room.name, to: &out)
+        PlainNotice.appendGap(from: gap.from, to: gap.to, room: room.name, to: &out)
     }
+
+    override func appendDrain(to out: inout [UInt8]) { PlainEncoder.appendDrain(to: &out) }
 
     override func appendDropped(_ count: UInt64, room: ArraySlice<UInt8>, to out: inout [UInt8]) {
         PlainNotice.appendDropped(count: count, room: room, to: &out)
@@ -228,11 +231,11 @@ enum PlainNotice {
         out.append(UInt8(ascii: "}"))
     }
 
-    static func appendGap(_ gap: Gap, room: ArraySlice<UInt8>, to out: inout [UInt8]) {
+    static func appendGap(from first: UInt64, to last: UInt64, room: ArraySlice<UInt8>, to out: inout [UInt8]) {
         out.append(contentsOf: #"{"type":"gap","from":"#.utf8)
-        JSONWriter.append(number: gap.from, to: &out)
+        JSONWriter.append(number: first, to: &out)
         out.append(contentsOf: #","to":"#.utf8)
-        JSONWriter.append(number: gap.to, to: &out)
+        JSONWriter.append(number: last, to: &out)
         appendRoom(room, to: &out)
         out.append(UInt8(ascii: "}"))
     }

@@ -4,7 +4,7 @@ import Primitives
 /// at which it is full again.
 package struct RateLimit: Equatable, Sendable {
     /// The nanoseconds until one token is refilled.
-    let interval: UInt64
+    package let interval: UInt64
     /// The nanoseconds until a bucket with one token is full.
     let tolerance: UInt64
 
@@ -20,6 +20,11 @@ package struct RateLimit: Equatable, Sendable {
         fullAt = base + interval
         return true
     }
+}
+
+/// A token bucket that all shards of a node share.
+package protocol NodeBucket: Sendable {
+    func take(_ rate: RateLimit, at now: Instant) -> Bool
 }
 
 /// The buckets of one connection: one for each rate-limited namespace to which it has published.

@@ -33,11 +33,14 @@ extension RequestError {
         case .notSubscribed: ClientError(code: 103, message: "not subscribed with acknowledgements")
         case .badPosition: ClientError(code: 112, message: "the position does not belong to the subscription")
         case .tooManySubscriptions: ClientError(code: 106, message: "too many subscriptions of this connection")
+        case .namespaceFull:
+            ClientError(code: 111, message: "this room's namespace has too many connections", isTemporary: true)
         case .tooManyCursors:
             ClientError(
                 code: 107,
                 message:
-                    "limit reached: \(PartitionState.cursorsPerRoom) named cursors per room, or rooms per partition"
+                    "limit reached: \(PartitionState.cursorsPerRoom) named cursors per room, or rooms per partition, "
+                    + "or this user's cursors_per_user or rooms_per_user"
             )
         case .messageTooLarge(let limit):
             ClientError(code: 107, message: "message too large: the limit is \(limit) bytes")
@@ -65,6 +68,11 @@ extension PublishOutcome {
         case .unknownProducer:
             ClientError(code: 107, message: "unknown producer: begin at sequence 0 with a higher epoch")
         case .limitReached: ClientError(code: 107, message: "limit reached: rooms per partition or producers per room")
+        case .tooManyRoomsOfUser:
+            ClientError(
+                code: 107,
+                message: "limit reached: this user has created limits.rooms_per_user rooms; use one that exists"
+            )
         case .scheduleFull:
             ClientError(
                 code: 107,

@@ -47,7 +47,7 @@ struct MessageIDs {
         prefix = text
     }
 
-    /// Appends the id of a message: its position if it is stored, and otherwise the next number of this shard.
+    /// Appends the id of a message: the position at which it was stored, or else the next number of this shard.
     mutating func append(epoch: UInt64, offset: UInt64, isStored: Bool, to out: inout [UInt8]) {
         out.reserveCapacity(out.count + 40)
         if isStored {
@@ -68,6 +68,10 @@ struct EncodedPublication {
     let record: RoomRecord
     let publication: Publication
     let id: [UInt8]
+    /// Not 0 if the message comes again. Set it before a frame is made.
+    var attempt: UInt64 = 0
+    /// The message is larger than all that may wait for a connection. Clients get a notice in its place.
+    let isSkipped: Bool
     /// While a room's class changes, its messages may be of both kinds.
     private var isStored: Bool { record.isStored && publication.offset > 0 }
     /// Nil if nothing is compressed.
@@ -79,16 +83,25 @@ struct EncodedPublication {
         room: HubRoomID,
         record: RoomRecord,
         ids: inout MessageIDs,
-        deflater: MessageDeflater?
+        deflater: MessageDeflater?,
+        writeLimit: Int
     ) {
+        isSkipped =
+            publication.body.count > writeLimit && EncodedPublication.isSkippable(publication, above: writeLimit)
         self.publication = publication
         self.room = room
         self.record = record
         self.deflater = record.isDeflated ? deflater : nil
         var id: [UInt8] = []
         let isStored = record.isStored && publication.offset > 0
-        ids.append(epoch: record.epoch, offset: publication.offset, isStored: isStored, to: &id)
+        ids.append(epoch: publication.origin(in: record.epoch), offset: publication.offset, isStored: isStored, to: &id)
         self.id = id
+    }
+
+    /// A table that lacks a change would stay wrong.
+    private static func isSkippable(_ publication: Publication, above limit: Int) -> Bool {
+        let body = decode(publication)
+        return body.payload.count > limit && body.key == nil
     }
 
     /// Converts a publication to the form in pushes and replies of the Centrifugo protocol.
@@ -105,8 +118,10 @@ struct EncodedPublication {
             time: publication.timestamp,
             id: id[...],
             tags: body.tags,
-            info: body.sender.map {
-                ClientInfo(user: $0.user, client: $0.client, connectionInfo: $0.info, channelInfo: $0.roomInfo)
+            info: body.sender.flatMap {
+                $0.user.isEmpty
+                    ? nil
+                    : ClientInfo(user: $0.user, client: $0.client, connectionInfo: $0.info, channelInfo: $0.roomInfo)
             },
             key: body.key,
             isRemoval: body.isRemoval
@@ -135,22 +150,49 @@ struct EncodedPublication {
     }
 
     private func encoded(as form: PublicationForm) -> OutboundFrame {
+        if isSkipped { return notice(as: form) }
         if form == .plain {
-            let body = EncodedPublication.decode(publication)
+            var body = EncodedPublication.decode(publication)
+            if let sender = body.sender, body.isJSON {
+                body.payload = PlainAttribution.correct(body.payload, user: sender.user, room: record.name)
+            }
             let payload = body.isJSON ? PayloadForm.json : PayloadForm.classifyOpaque(body.payload)
             return make(.text) { PlainEncoder.appendDelivery(body.payload, payload, to: &$0) }
         }
         let format = form.format
-        let outgoing = EncodedPublication.outgoing(publication, isStored: isStored, id: id)
+        var outgoing = EncodedPublication.outgoing(publication, isStored: isStored, id: id)
+        outgoing.attempt = attempt
         return make(format.opcode) {
             PushEncoder.appendPublication(channel: record.name, outgoing, as: format, to: &$0)
+        }
+    }
+
+    private func notice(as form: PublicationForm) -> OutboundFrame {
+        let (name, offset, reason) = (record.name, publication.offset, "too_large")
+        return make(form == .plain ? .text : form.format.opcode) { out in
+            switch (form == .plain, isStored) {
+            case (true, true): PlainNotice.appendGap(from: offset, to: offset, room: name, to: &out)
+            case (true, false): PlainNotice.appendDropped(count: 1, room: name, to: &out)
+            case (false, true):
+                PushEncoder.appendGap(
+                    channel: name,
+                    epoch: record.epoch,
+                    first: offset,
+                    last: offset,
+                    reason: reason,
+                    as: form.format,
+                    to: &out
+                )
+            case (false, false):
+                PushEncoder.appendDropped(channel: name, count: 1, reason: reason, as: form.format, to: &out)
+            }
         }
     }
 
     /// Returns the compressed frame, or the original if compression gains nothing. Binary payloads are not compressed:
     /// most of them already are (images, sound), and a failed attempt costs as much as a successful one.
     private func deflated(_ frame: OutboundFrame) -> OutboundFrame {
-        guard let deflater else { return frame }
+        guard let deflater, !isSkipped else { return frame }
         let body = EncodedPublication.decode(publication)
         guard body.isJSON || PayloadForm.classifyOpaque(body.payload) == .text,
             let bytes = frame.bytes.withUnsafeBytes({ FrameWriter.deflated($0, by: deflater) })
@@ -162,7 +204,7 @@ struct EncodedPublication {
 
     private func make(_ opcode: Opcode, _ body: (inout [UInt8]) -> Void) -> OutboundFrame {
         var bytes: [UInt8] = []
-        let hint = publication.body.count + record.name.count + 96
+        let hint = (isSkipped ? 0 : publication.body.count) + record.name.count + 96
         bytes.reserveCapacity(hint + FrameWriter.maxHeaderSize)
         FrameWriter.append(opcode, lengthHint: hint, to: &bytes, body: body)
         return OutboundFrame(

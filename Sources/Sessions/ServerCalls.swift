@@ -31,11 +31,15 @@ struct ServerCalls {
         let identity: Identity
         /// The request of the first step. The others have the following numbers.
         let first: RequestToken
-        /// How many steps begin together, for those that have not begun.
+        /// How many steps may be under way together, for those that have not begun.
         var groups: ArraySlice<Int>
         /// Of the steps that have begun. Nil until the broker has answered.
         var outcomes: [Outcome?] = []
         var unanswered = 0
+        /// The payloads of the unanswered steps.
+        var unansweredBytes = 0
+        /// The number of steps up to the end of the current group.
+        var groupEnd = 0
 
         init(_ call: ServerCall, by identity: Identity, _ first: RequestToken) {
             self.call = call
@@ -75,18 +79,27 @@ struct ServerCalls {
         guard row < run.outcomes.count, case .none = run.outcomes[row] else { return nil }
         run.outcomes[row] = outcome(of: run.steps[row], answer)
         run.unanswered -= 1
+        run.unansweredBytes -= run.steps[row].payloadBytes
         return advance(run)
     }
 
     private mutating func advance(_ run: Run) -> Outcome? {
-        while run.unanswered == 0, let count = run.groups.popFirst() {
-            for row in run.outcomes.count..<(run.outcomes.count + count) {
-                let token = RequestToken(session: run.first.session, command: run.first.command + UInt64(row))
-                name(&run.steps[row])
-                let failure = ask(run.steps[row], by: run.identity, token)
-                run.outcomes.append(failure.map { .failure($0) })
-                if failure == nil { run.unanswered += 1 }
+        // Each room of a broadcast gets a copy of the payload, so a small request can make a hundred megabytes.
+        let window = edge.broker.isBackedUp ? 16 << 10 : 1 << 20
+        while run.unansweredBytes < window {
+            let row = run.outcomes.count
+            if row == run.groupEnd {
+                guard run.unanswered == 0, let count = run.groups.popFirst() else { break }
+                run.groupEnd += count
+                continue
             }
+            let token = RequestToken(session: run.first.session, command: run.first.command + UInt64(row))
+            name(&run.steps[row])
+            let failure = ask(run.steps[row], by: run.identity, token)
+            run.outcomes.append(failure.map { .failure($0) })
+            guard failure == nil else { continue }
+            run.unanswered += 1
+            run.unansweredBytes += run.steps[row].payloadBytes
         }
         guard run.unanswered == 0 else {
             edge.calledBroker()
@@ -98,7 +111,7 @@ struct ServerCalls {
     }
 
     /// Gives a scheduled message its id, if the backend has not. With the idempotency key as the id, a repeated request
-    /// replaces the first one.
+    /// is the same as the first one.
     private func name(_ step: inout ServerCall) {
         guard case .publish(var request) = step, request.schedule?.id.isEmpty == true else { return }
         let key = request.idempotencyKey
@@ -174,7 +187,7 @@ struct ServerCalls {
             return ask(query: PresenceQuery(RoomName(channel), page), by: identity, token)
         case .presenceStats(let channel): return ask(query: PresenceQuery(room: RoomName(channel)), by: identity, token)
         case .historyRemove(let channel):
-            guard identity.isBackend else { return Failure(ServerCalls.needsKey) }
+            guard identity.isBackend else { return refuseWithoutKey(identity) }
             edge.audit(.publish, RoomName(channel), by: identity)
             edge.broker.order(token, .clear(RoomName(channel)))
         case .scheduled(let channel, let cursor, let limit):
@@ -192,22 +205,32 @@ struct ServerCalls {
         case .sessions(let call): return ask(everyNode: call, by: identity, token)
         case .table(let call): return ask(call, by: identity, token)
         case .webhookRetry(let name):
-            guard identity.isBackend else { return Failure(ServerCalls.needsKey) }
+            guard identity.isBackend else { return refuseWithoutKey(identity) }
             let room = RoomForwarder.letterRoom(of: name)
             guard edge.configuration.letterRooms.contains(room) else {
                 return Failure(ClientError(code: 102, message: "no [[webhook]] has this name"))
             }
-            edge.broker.publish(token, room: room, body: RoomForwarder.retry, producer: nil, idempotencyKey: [])
+            edge.broker.publish(
+                token,
+                room: room,
+                body: RoomForwarder.retry,
+                producer: nil,
+                idempotencyKey: [],
+                author: .unknown
+            )
         case .broadcast, .batch, .report: preconditionFailure("these consist of steps")
         }
         return nil
     }
 
     /// Without a key, the API takes requests from loopback, and that includes whoever a balancer there lets through.
-    private static let needsKey = ClientError(code: 103, message: "permission denied: this method needs auth.api_key")
+    private func refuseWithoutKey(_ identity: Identity) -> Failure {
+        edge.note(.credentials, "it has called a method that needs auth.api_key", client: identity.address)
+        return Failure(ClientError(code: 103, message: "permission denied: this method needs auth.api_key"))
+    }
 
     private func ask(everyNode call: SessionCall, by identity: Identity, _ token: RequestToken) -> Failure? {
-        guard identity.isBackend else { return Failure(ServerCalls.needsKey) }
+        guard identity.isBackend else { return refuseWithoutKey(identity) }
         if case .report(let room) = call.action,
             !edge.namespaces[edge.namespaces.row(of: RoomName(room))].countsDeliveries
         {
@@ -231,8 +254,11 @@ struct ServerCalls {
         switch call.action {
         case .change(let request, let mode): return change(request, mode, by: identity, token)
         case .clear:
-            guard identity.isBackend else { return Failure(ServerCalls.needsKey) }
-            guard !edge.configuration.ownRooms.contains(room) else { return Failure(.permissionDenied) }
+            guard identity.isBackend else { return refuseWithoutKey(identity) }
+            guard !edge.configuration.ownRooms.contains(room) else {
+                edge.deny(.publish, room, to: identity, because: .reservedRoom)
+                return Failure(.permissionDenied)
+            }
             edge.audit(.publish, room, by: identity)
             edge.broker.order(token, .clearTable(room))
             return nil
@@ -256,7 +282,7 @@ struct ServerCalls {
         if let error = refusal(ofUnsupported: request.unsupported.map(\.description), room) { return Failure(error) }
         let rules = edge.namespaces.table(edge.namespaces.row(of: room)) ?? TableRules()
         // Otherwise, anybody could set the keys of others here.
-        guard identity.isBackend || rules.clientKey == .any else { return Failure(ServerCalls.needsKey) }
+        guard identity.isBackend || rules.clientKey == .any else { return refuseWithoutKey(identity) }
         let discardsLetter = identity.isBackend && request.isRemoval && edge.configuration.letterRooms.contains(room)
         if !discardsLetter,
             let refusal = edge.publishRefusal(
@@ -269,7 +295,9 @@ struct ServerCalls {
         {
             return Failure(status: refusal.status, error: refusal.error)
         }
-        edge.broker.change(token, request.change(request.key ?? [], mode, rules, from: nil))
+        var command = request.change(request.key ?? [], mode, rules, from: nil)
+        command.author = edge.author(identity, of: request)
+        edge.broker.change(token, command)
         return nil
     }
 
@@ -286,12 +314,13 @@ struct ServerCalls {
             return Failure(status: refusal.status, error: refusal.error)
         }
         if let schedule = request.schedule {
-            let message = ScheduledMessage(
+            var message = ScheduledMessage(
                 id: Array(schedule.id),
                 due: schedule.time,
                 idempotencyKey: Array(request.idempotencyKey),
                 body: Array(request.encodedBody())
             )
+            message.author = edge.author(identity, of: request)
             edge.broker.order(token, .schedule(room, message, delay: schedule.delay))
             return nil
         }
@@ -300,7 +329,8 @@ struct ServerCalls {
             room: room,
             body: request.encodedBody(),
             producer: request.producerStamp,
-            idempotencyKey: request.idempotencyKey
+            idempotencyKey: request.idempotencyKey,
+            author: edge.author(identity, of: request)
         )
         return nil
     }
@@ -321,6 +351,14 @@ struct ServerCalls {
             }
         }
         return reasons.isEmpty ? nil : PublishRequest.refusal(of: reasons)
+    }
+}
+
+extension ServerCall {
+    /// What a step takes of memory until it is answered, roughly.
+    fileprivate var payloadBytes: Int {
+        guard case .publish(let request) = self else { return 512 }
+        return 512 + request.data.count + request.tags.count
     }
 }
 

@@ -24,8 +24,11 @@ import Testing
         "NodeSetup": ["cluster.threads", "cluster.io_uring", "cluster.busy_polling"],
         "NodeDoors": ["gateway.listen_backlog", "gateway.rpc_url", "gateway.rpc_routes"],
         "ShimListeners": ["resp.cluster_redirects"],
-        "ShardForwarders": ["lifecycle.stream", "lifecycle.stream_length", "auth.webhook_secret"],
+        "ShardForwarders": [
+            "lifecycle.stream", "lifecycle.stream_length", "auth.webhook_secret", "limits.webhook_backlog",
+        ],
         "NodeStorage, DiskWatch": ["log.sync", "log.min_free_disk"],
+        "HeldLog": ["log.backup_hold_size", "log.backup_hold_time"],
         "ClientTokens": ["secret", "keys", "audience", "issuer", "roles"].map { "auth.token_\($0)" },
         "BackendAuthority": ["auth.connect_headers", "auth.emulated_headers"],
         "ConnectionPlaces, UserRates": [
@@ -68,12 +71,13 @@ import Testing
             meshCertificates: nil,
             quota: nil,
             publishQuota: nil,
+            addressQuota: AddressRates(configuration),
+            clusterQuotas: ClusterQuotas(configuration),
             refusalLog: RefusalLog(logger),
-            audit: nil,
-            roomAudit: nil,
+            audit: try AuditTrail(configuration, node: own.id, logger),
             logger: logger
         )
-        let gateway = GatewayConfiguration(setup, node: id, shard: 0, shards: 1)
+        let gateway = GatewayConfiguration(setup, node: id, shard: 0)
         return "\(broker) \(gateway) \(LogSettings(configuration)) \(Shim.settings(configuration, own: own, id))"
     }
 

@@ -1,8 +1,10 @@
 import Admin
+import Broker
 import Foundation
 import LogFormat
 import Primitives
 import Testing
+import VencejoClient
 
 @testable import vencejo
 
@@ -46,6 +48,21 @@ extension ProcessCluster {
         guard exit == .code(0) else { throw ClusterFailure("cp: \(lines)") }
     }
 
+    /// Declares that the node's directory was moved.
+    func adopt(_ index: Int, _ flags: String...) async throws -> (exit: ChildProcess.Exit, lines: [String]) {
+        let command = ["adopt", "--node", nodes[index].id, "--original-is-off", "--config", configurationPath]
+        return try await Executable.run(command + flags, environment: options.environment)
+    }
+
+    /// Publishes to a stored room, whose position shows what has become of the disks.
+    @discardableResult
+    func publishOnce(by index: Int = 0) async throws -> RoomPosition {
+        let client = try await client(index, alone: true) { $0.requestMilliseconds = 30_000 }
+        let position = try await client.publish("lobby", Array("1".utf8)).position
+        await client.close()
+        return try #require(position)
+    }
+
     /// The next start of the node believes that its machine was started meanwhile.
     func reboot(_ index: Int) throws {
         let file = URL(fileURLWithPath: nodes[index].data + "/meta/directory")
@@ -59,11 +76,11 @@ extension ProcessCluster {
     /// Waits until the others have saved how far each node is.
     func awaitMarks() async throws { try await Task.sleep(for: .milliseconds(1700)) }
 
-    /// Starts all nodes, and waits until they have agreed on feature level 3 and saved that.
-    func startAtLevel3() async throws {
+    /// Starts all nodes, and waits until they have agreed on the newest feature level and saved that.
+    func startAtNewestLevel() async throws {
         try await startAndAwaitReady()
         for index in nodes.indices {
-            #expect(try await eventually(within: 30) { try await self.status(index).featureLevel == 3 })
+            #expect(try await eventually(within: 30) { try await self.status(index).isAtNewestLevel })
         }
     }
 
@@ -84,4 +101,9 @@ extension ProcessCluster {
         #expect(await self.kill(index) == .code(1))
         return log(index).last { $0.contains("does not start") } ?? ""
     }
+}
+
+extension StatusReport {
+    /// The cluster uses everything that this program supports.
+    var isAtNewestLevel: Bool { featureLevel == Int(BrokerSettings.supportedFeatureLevel) }
 }

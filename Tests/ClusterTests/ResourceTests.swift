@@ -135,12 +135,8 @@ extension RealProcesses {
                     try await group.waitForAll()
                 }
                 let metrics = try await cluster.admin(0).get("/metrics").text
-                let line = try #require(
-                    metrics.split(separator: "\n").first {
-                        $0.hasPrefix("event_loop_lag_seconds_max") || $0.contains("_event_loop_lag_seconds_max{")
-                    }
-                )
-                let worst = try #require(line.split(separator: " ").last.flatMap { Double($0) })
+                let lines = metrics.split(separator: "\n").filter { $0.hasPrefix("event_loop_lag_seconds_max") }
+                let worst = try #require(lines.compactMap { Double($0.split(separator: " ").last ?? "") }.max())
                 print("4000 publishes from 20 connections, 20 subscribers: worst loop lag \(worst) s")
                 #expect(worst < 2)
                 // The buckets count the ticks up to their bounds, so all ticks are in those above the worst one.
@@ -193,6 +189,7 @@ extension RealProcesses {
             arguments: ["was deleted or unmounted", "is read-only"]
         )
         func lostDisk(reason: String) async throws {
+            let cure = reason == "is read-only" ? "mount it writable" : "vencejo restore"
             let folder = FileManager.default.temporaryDirectory.path + "/vencejo-mount-\(getpid())"
             try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
             defer { try? FileManager.default.removeItem(atPath: folder) }
@@ -213,7 +210,7 @@ extension RealProcesses {
                         : try await Executable.run("umount", ["-l", folder])
                     try #require(change.exit == .code(0))
                     #expect(await cluster.child(2)?.wait() == .code(70))
-                    #expect(cluster.log(2).contains { $0.contains(reason) && $0.contains("vencejo restore") })
+                    #expect(cluster.log(2).contains { $0.contains(reason) && $0.contains(cure) })
                     let client = try await cluster.client(0, alone: true) { $0.requestMilliseconds = 20_000 }
                     for room in 0..<6 { _ = try await client.publish("disk:\(room)", Array("1".utf8)) }
                     await client.close()

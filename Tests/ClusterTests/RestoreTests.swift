@@ -111,7 +111,9 @@ extension RealProcesses {
             .timeLimit(.minutes(5))
         )
         func beside() async throws {
-            try await ProcessCluster.run(redisClients(keyPartitions: 2)) { cluster in
+            var options = redisClients(keyPartitions: 2)
+            options.environment = ["VENCEJO_AUTH_API_KEY": "backend"]
+            try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
                 let redis = try await RedisSocket.connect(cluster.nodes[0].resp)
                 for number in 0..<200 { try await redis.call("SET", "cart:\(number)", "\(number)", "EX", "5000") }
@@ -164,6 +166,13 @@ extension RealProcesses {
                 redis.close()
 
                 let rooms = ["restore", file, "--rooms", "kept:*", "--work", work]
+                #expect(try await Self.run(cluster, rooms).text.contains("0 messages are back in 1 rooms, 20 were"))
+                _ = try await cluster.post(
+                    0,
+                    "/api/history_remove",
+                    #"{"channel":"kept:orders"}"#,
+                    headers: [("X-API-Key", "backend")]
+                )
                 let published = try await Self.run(cluster, rooms)
                 #expect(published.exit == .code(0) && published.text.contains("20 messages are back in 1 rooms"))
                 let again = try await Self.run(cluster, rooms)
@@ -172,7 +181,7 @@ extension RealProcesses {
                     String(decoding: $0.data, as: UTF8.self)
                 }
                 let once: [String] = (1...20).map { "\($0)" }
-                #expect(texts == once + once)
+                #expect(texts == once)
                 await client.close()
                 #expect(try Self.files(work).isEmpty)
             }
@@ -217,9 +226,11 @@ extension RealProcesses {
                 #expect(try await call("map_clear", #"{"channel":"board"}"#).contains(#""num_keys":603"#))
                 try await call("map_publish", #"{"channel":"board","key":"k7","data":"new"}"#)
                 let restore = ["restore", file, "--rooms", "board*", "--work", cluster.directory]
-                let keyless = try await Self.run(cluster, restore)
+                // Without admin ports, the HTTP API is the way.
+                let remote = try cluster.withoutAdminPorts()
+                let keyless = try await cluster.command(restore, remote)
                 #expect(keyless.exit == .code(1) && keyless.text.contains("a valid key is needed"), "\(keyless)")
-                let back = try await Self.run(cluster, restore, environment)
+                let back = try await cluster.command(restore, remote.merging(environment) { $1 })
                 #expect(back.exit == .code(0), "\(back)")
                 #expect(back.text.contains("602 keys of 1 keyed rooms are back, 1 are there"), "\(back)")
                 #expect(try await row("k7").contains(#""data":"new""#))

@@ -20,6 +20,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     }
 
     var rooms: [Room] = []
+    var isBackedUp = false
     var generations: [UInt32] = []
     var isOpen: [Bool] = []
     var directives: [EdgeDirective] = []
@@ -62,6 +63,13 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         return SessionID(slot: UInt32(isOpen.count - 1), generation: 1)
     }
 
+    /// Nil: jobs run at once.
+    var heldJobs: [WorkBudget.Job]?
+
+    func perform(_ share: WorkBudget.Share, _ job: @escaping WorkBudget.Job) {
+        if heldJobs == nil { _ = job(.max) } else { heldJobs?.append(job) }
+    }
+
     func closeSession(_ session: SessionID) {
         isOpen[Int(session.slot)] = false
         waiting.removeAll { $0.token.session == session }
@@ -83,7 +91,8 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         room: RoomName,
         body: ArraySlice<UInt8>,
         producer: ProducerStamp?,
-        idempotencyKey: ArraySlice<UInt8>
+        idempotencyKey: ArraySlice<UInt8>,
+        author: Author
     ) {
         if isSilent { return silenced.append(token) }
         if let error = nextError {
@@ -219,6 +228,8 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         defer { acknowledged = max(acknowledged, position.offset) }
         return position.offset - min(position.offset, acknowledged)
     }
+
+    func storeCursor(_ session: SessionID, _ room: HubRoomID, failures: FailedAttempts) -> Bool { false }
 
     func enter(_ session: SessionID, room: RoomName, as member: PresenceMember, watches: Bool) {
         members.append((room, session, member, watches))

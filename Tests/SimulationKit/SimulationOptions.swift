@@ -16,6 +16,12 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case trustOldDisk
     /// A node on a copy of its data directory takes part at once.
     case trustCopy
+    /// Reads see expiries that the log has not reached.
+    case readAheadOfLog
+    /// Commands on keys keep the time of their arrival while they wait.
+    case stampOnArrival
+    /// A node is ready while it replays its logs.
+    case ignoreReplay
 }
 
 /// What kind of run a seed is used for.
@@ -39,6 +45,9 @@ package struct SimulationOptions: Sendable {
     /// Clients change and follow a keyed room, and nodes keep a lifecycle room, a mirror of the keys, and the dead
     /// letters of a consumer that never acknowledges. Not for liveness runs.
     package var hasTables = false
+    /// Clients compete for locks with short times to live, among slow commands that take their time. Not for liveness
+    /// runs.
+    package var hasLocks = false
     /// Keep every event as a line of text.
     package var isTraced = false
     /// The length of the part with faults, in virtual time; nil to draw it.
@@ -53,8 +62,10 @@ package struct SimulationOptions: Sendable {
         hasPresence: Bool = false,
         hasSchedule: Bool = false,
         hasTables: Bool = false,
+        hasLocks: Bool = false,
         isTraced: Bool = false
     ) {
+        self.hasLocks = hasLocks || [.readAheadOfLog, .stampOnArrival, .ignoreReplay].contains(planted)
         self.hasPresence = hasPresence
         self.hasSchedule = hasSchedule
         self.hasTables = hasTables
@@ -76,6 +87,7 @@ package struct SimulationOptions: Sendable {
         if hasPresence { command += " --presence" }
         if hasSchedule { command += " --schedule" }
         if hasTables { command += " --tables" }
+        if hasLocks { command += " --locks" }
         if let planted { command += " --plant \(planted.rawValue)" }
         return command
     }

@@ -14,6 +14,8 @@ extension NodeService {
     /// runs on shard 0.
     static func startRedisMode(_ setup: NodeSetup, _ parts: inout RunningParts) async throws -> NodeBackplane {
         let (configuration, logger) = (setup.configuration, setup.logger)
+        let fence = TakeoverFence(setup)
+        try fence.checkDirectory()
         for warning in NodeWarnings.atStart(configuration, knowsCluster: true) { logger.warning("\(warning)") }
         // The node stores nothing, so it needs no lasting identity.
         let identity = NodeID(try SecureRandom.number() | 1 << 63)
@@ -22,17 +24,20 @@ extension NodeService {
         let events = EventLog()
 
         let runtimes = loops.all.map { shard in
-            let settings = HubSettings(
+            var settings = HubSettings(
                 configuration,
                 shard: shard.index,
                 // All rooms are in one place: Redis.
-                map: PartitionMap(partitions: 1, shards: 1),
-                shards: loops.count
+                map: PartitionMap(partitions: 1, shards: 1)
             )
-            let gateway = GatewayConfiguration(setup, node: identity, shard: shard.index, shards: loops.count)
+            settings.nodeSubscriptions = setup.usage.subscriptions
+            let gateway = GatewayConfiguration(setup, node: identity, shard: shard.index)
+            let hub = Hub(settings: settings, now: MonotonicClock.now())
+            // Redis mode has no levels, and stores these things in a way that earlier versions tolerate.
+            hub.hasFeatureLevel4 = true
             return RedisShard(
                 shard: shard,
-                hub: Hub(settings: settings, now: MonotonicClock.now()),
+                hub: hub,
                 gateway: gateway,
                 descriptors: DescriptorWatch(limit: setup.descriptorLimit, logger: logger)
             )
@@ -60,6 +65,8 @@ extension NodeService {
                 }
             }.get()
         }
+        let watch = try await fence.watch(bridge)
+        parts.add(.fence) { watch.cancel() }
         let names = RedisNames(prefix: configuration.redis.channelPrefix, broadcastRoom: "")
         let peers = RedisSessionPeers(bridge: bridge, names: names, node: setup.own.id, identity: identity.rawValue)
         let sessions = ClusterSessions(setup, identity: "\(identity)", runtimes.map(\.gateway), peers)
