@@ -68,6 +68,8 @@ extension RealProcesses {
         private static func backUpAmongFaults(_ cluster: ProcessCluster, _ folder: String, _ random: inout Xoshiro256)
             async throws -> Bool
         {
+            func noticedDamage(_ index: Int) -> Int { cluster.log(index).count { $0.contains("replica damaged") } }
+            let noticedBefore = cluster.nodes.indices.map(noticedDamage)
             let earlier = BackupFiles.list(folder)
             let victim = earlier[Int(random.below(UInt64(earlier.count)))]
             switch random.below(4) {
@@ -96,7 +98,11 @@ extension RealProcesses {
                 "\(result)"
             )
             for (file, bit) in flips { try BackupFiles.flip(bit: bit, in: file) }
-            if killed < 3 { try cluster.start(killed) }
+            // Two nodes that have noticed their damage leave no majority, until a restart shows them the mended files.
+            for index in cluster.nodes.indices where index == killed || noticedDamage(index) > noticedBefore[index] {
+                if index != killed { await cluster.kill(index) }
+                try cluster.start(index)
+            }
             try await cluster.awaitReady()
             return result.exit == .code(0)
         }
