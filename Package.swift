@@ -2,7 +2,7 @@
 import PackageDescription
 
 // The manifest draws the architecture: `pure` targets know no NIO, no Foundation, no clock and no randomness, and
-// `shell` targets give a core its sockets, disks and clock. `Tests/TidyTests` checks the import rules.
+// `shell` targets give a core its sockets, disks and clock. `TidyTests` checks the import rules.
 
 let warningsAsErrors = Context.environment["VENCEJO_WARNINGS_AS_ERRORS"] != nil
 // Leaves the Redis adapter out: the program then has cluster and standalone mode only.
@@ -75,54 +75,95 @@ let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
 let collections: Target.Dependency = .product(name: "DequeModule", package: "swift-collections")
 let histogram: Target.Dependency = .product(name: "Histogram", package: "hdrhistogram-swift")
 
-let package = Package(
-    name: "vencejo",
-    products: [
-        .executable(name: "vencejo", targets: ["vencejo"]),
-        .executable(name: "bench", targets: ["bench"]),
-        .library(name: "VencejoClient", targets: ["VencejoClient"]),
-    ],
-    dependencies: [
-        .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
-        .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
-        .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
-        .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
-        .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
-    ],
-    targets: [
-        // System libraries and the C that Swift cannot say.
+/// Places targets in `Sources/<name>` and their tests in `Tests/<name>`.
+func folder(_ name: String, _ targets: [Target]) -> [Target] {
+    for target in targets where target.path == nil {
+        target.path = "\(target.isTest ? "Tests" : "Sources")/\(name)/\(target.name)"
+    }
+    return targets
+}
+
+var targets: [Target] = []
+
+// System libraries, bytes, locks, event loops and TLS.
+targets += folder(
+    "Foundations",
+    [
         .systemLibrary(name: "COpenSSL", pkgConfig: "openssl", providers: [.apt(["libssl-dev"])]),
         .systemLibrary(name: "CLZ4", pkgConfig: "liblz4", providers: [.apt(["liblz4-dev"])]),
         .systemLibrary(name: "CZLib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
         .target(name: "CPosixShims"),
         .target(name: "CFileBirth"),
-
-        // Basics.
         pure("Primitives", ["CPosixShims"]),
         shell("Locks", []),
-        pure("FanOut"),
-
-        // Codecs.
-        pure("WebSocket", ["Primitives", "CZLib"], []),
-        pure("ClientProtocol", ["Primitives"], []),
-        pure("LogFormat", ["Primitives", "CLZ4"]),
-        pure("BackupFormat", ["Primitives"]),
-        pure("RESP", ["Primitives"]),
         pure("TOML"),
+        shell("SystemOpenSSL", ["COpenSSL"]),
+        shell("EventLoops", ["Locks", "Primitives", "CPosixShims", nioCore, collections], optimized),
+        shell("ChannelTLS", ["Primitives", "SystemOpenSSL", nioCore]),
+        tests("PrimitivesTests", ["Primitives"]),
+        tests("TOMLTests", ["Checkout", "Effort", "TOML", "Primitives"]),
+        tests("SystemOpenSSLTests", ["Certificates", "SystemOpenSSL"]),
+        tests("EventLoopsTests", ["Locks", "Sandbox", "EventLoops", "Primitives", nioCore, nioPosix]),
+    ]
+)
 
-        // Interpreters.
-        // Always optimized: the calls of a deep script would not fit on the stack.
-        pure("Lua", ["Primitives"], optimizedInDebug),
-
-        // Protocols and state machines.
+// How nodes find each other, talk and agree.
+targets += folder(
+    "Consensus",
+    [
         pure("Raft", ["Primitives"]),
         pure("Placement", ["Primitives"]),
         pure("SWIM", ["Primitives"]),
-        pure("Rooms", ["Primitives"]),
-        pure("Keys", ["Primitives", "RESP", "Lua"]),
-        pure("RedisImport", ["Primitives", "RESP", "Keys"], []),
         pure("PeerProtocol", ["Primitives", "Raft", "Placement", "Rooms", "Keys"]),
-        pure("Access", ["Primitives", "Rooms"]),
+        shell(
+            "Cluster",
+            ["Primitives", "PeerProtocol", "SWIM", "EventLoops", "SystemOpenSSL", nioCore, nioPosix, logging]
+        ),
+        tests("RaftTests", ["OwnThread", "Raft", "Primitives"], resources: [.copy("Scripts")]),
+        tests("PeerProtocolTests", ["PeerProtocol", "Raft", "Rooms", "Keys", "Primitives"]),
+        tests(
+            "MeshTests",
+            [
+                "Locks", "OwnThread", "Certificates", "Cluster", "EventLoops", "PeerProtocol", "Raft", "Rooms",
+                "Primitives", "SystemOpenSSL", nioCore, nioPosix, logging,
+            ]
+        ),
+        tests(
+            "GossipTests",
+            [
+                "Locks", "OwnThread", "Admin", "Cluster", "ClusterConfiguration", "EventLoops", "Node", "Primitives",
+                "SWIM", "vencejo", nioCore, logging,
+            ]
+        ),
+        tests("PlacementTests", ["Placement", "Primitives"]),
+        tests("SWIMTests", ["Effort", "OwnThread", "SWIM", "Primitives"]),
+    ]
+)
+
+// The log on disk, and backups.
+targets += folder(
+    "Storage",
+    [
+        pure("LogFormat", ["Primitives", "CLZ4"]),
+        pure("BackupFormat", ["Primitives"]),
+        shell("LogStorage", ["Locks", "Primitives", "LogFormat", "BackupFormat", "CPosixShims"], optimized),
+        tests("BackupFormatTests", ["BackupFormat", "Primitives"]),
+        tests(
+            "LogStorageTests",
+            [
+                "Effort", "Locks", "OwnThread", "Sandbox", "LogStorage", "LogFormat", "BackupFormat", "DiskSimulation",
+                "Primitives",
+            ]
+        ),
+    ]
+)
+
+// Rooms: their state, their subscribers, and the broker that replicates them.
+targets += folder(
+    "Messaging",
+    [
+        pure("FanOut"),
+        pure("Rooms", ["Primitives"]),
         pure("Hubs", ["Primitives", "PeerProtocol", "Rooms", "Keys"]),
         pure(
             "Broker",
@@ -131,8 +172,30 @@ let package = Package(
                 "ClientProtocol", "Hubs",
             ]
         ),
+        pure("HistoryChecker", ["Primitives"]),
+        tests("FanOutTests", ["FanOut", "Primitives"]),
+        tests("RoomsTests", ["Rooms", "Primitives"]),
+        tests(
+            "BrokerTests",
+            [
+                "Effort", "OwnThread", "Hubs", "BackupFormat", "Broker", "Placement", "PeerProtocol", "Rooms", "Raft",
+                "Keys",
+                "Primitives",
+            ]
+        ),
+        tests("HistoryCheckerTests", ["Effort", "HistoryChecker", "Primitives"]),
+    ]
+)
 
-        pure("Sessions", ["Access", "FanOut", "Primitives", "WebSocket", "ClientProtocol", "Hubs", "Rooms"], []),
+// Serving Redis clients, running on an external Redis, and migrating from one.
+targets += folder(
+    "Redis",
+    [
+        pure("RESP", ["Primitives"]),
+        // Always optimized: the calls of a deep script would not fit on the stack.
+        pure("Lua", ["Primitives"], optimizedInDebug),
+        pure("Keys", ["Primitives", "RESP", "Lua"]),
+        pure("RedisImport", ["Primitives", "RESP", "Keys"], []),
         // Pure but for the lock around what a node's shards share.
         shell(
             "RESPServer",
@@ -144,30 +207,70 @@ let package = Package(
             ["Primitives", "RESP", "ClientProtocol", "PeerProtocol", "Rooms", "Hubs"],
             []
         ),
+        shell(
+            "RedisAdapter",
+            [
+                "Primitives", "RESP", "RedisBackplane", "Hubs", "EventLoops", "SystemOpenSSL", nioCore, collections,
+            ]
+        ),
+        .target(name: "RedisProcess", dependencies: ["Locks"], path: "Tests/Redis/RedisProcess", swiftSettings: common),
+        .target(
+            name: "LocalRESP",
+            dependencies: [
+                "Gateway", "Hubs", "EventLoops", "Keys", "Primitives", "RESPServer", "Rooms", "SystemOpenSSL", nioCore,
+            ],
+            path: "Tests/Redis/LocalRESP",
+            swiftSettings: common
+        ),
+        .executableTarget(
+            name: "resp-test-server",
+            dependencies: ["LocalRESP", "RESPServer"],
+            path: "Tests/Redis/RESPTestServer",
+            swiftSettings: common
+        ),
+        tests("RESPTests", ["RESP", "Primitives"]),
+        tests(
+            "LuaTests",
+            ["Lua", "OwnThread", "RedisProcess", "Primitives"],
+            resources: [.copy("Answers")]
+        ),
+        tests("KeysTests", ["Effort", "Keys", "RESP", "Primitives"]),
+        tests("RedisImportTests", ["RedisImport", "Keys", "RESP", "Primitives"]),
+        tests(
+            "RedisAdapterTests",
+            [
+                "Locks", "OwnThread", "Certificates", "RedisProcess", "RedisAdapter", "RedisBackplane", "RESP",
+                "Hubs", "SystemOpenSSL", "PeerProtocol",
+                "Rooms", "EventLoops", "Primitives", "vencejo", nioCore,
+            ]
+        ),
+        tests(
+            "RESPServerTests",
+            [
+                "Checkout", "Effort", "Locks", "OwnThread", "LocalRESP", "RedisProcess", "RESPServer", "Hubs", "Keys",
+                "Rooms",
+                "Primitives",
+            ]
+        ),
+        tests(
+            "RedisBackplaneTests",
+            ["RedisBackplane", "RESP", "Hubs", "Keys", "PeerProtocol", "Rooms", "Primitives"]
+        ),
+    ]
+)
 
-        // I/O shells.
-        shell("SystemOpenSSL", ["COpenSSL"]),
-        shell("LogStorage", ["Locks", "Primitives", "LogFormat", "BackupFormat", "CPosixShims"], optimized),
-        shell("EventLoops", ["Locks", "Primitives", "CPosixShims", nioCore, collections], optimized),
-
+// Serving browsers and backends.
+targets += folder(
+    "Web",
+    [
+        pure("WebSocket", ["Primitives", "CZLib"], []),
+        pure("ClientProtocol", ["Primitives"], []),
+        pure("Access", ["Primitives", "Rooms"]),
+        pure("Sessions", ["Access", "FanOut", "Primitives", "WebSocket", "ClientProtocol", "Hubs", "Rooms"], []),
         shell("Tokens", ["Locks", "Primitives", "ClientProtocol", "Rooms", "Access", "SystemOpenSSL"]),
-
-        shell("ChannelTLS", ["Primitives", "SystemOpenSSL", nioCore]),
         shell(
             "HTTPClient",
             ["Primitives", "WebSocket", "EventLoops", "SystemOpenSSL", nioCore, collections]
-        ),
-
-        // Services.
-        // Runs once, at the start. Its table of settings would take the optimizer a minute.
-        shell(
-            "ClusterConfiguration",
-            ["Primitives", "RESP", "SWIM", "TOML", "WebSocket"],
-            unsafe(["-Onone"], .release)
-        ),
-        shell(
-            "Cluster",
-            ["Primitives", "PeerProtocol", "SWIM", "EventLoops", "SystemOpenSSL", nioCore, nioPosix, logging]
         ),
         shell(
             "Gateway",
@@ -178,10 +281,41 @@ let package = Package(
             ]
         ),
         shell(
-            "RedisAdapter",
+            "VencejoClient",
             [
-                "Primitives", "RESP", "RedisBackplane", "Hubs", "EventLoops", "SystemOpenSSL", nioCore, collections,
+                "ChannelTLS", "Primitives", "WebSocket", "ClientProtocol", "Rooms", "SystemOpenSSL", nioCore, nioPosix,
+                collections,
             ]
+        ),
+        tests("WebSocketTests", ["Effort", "WebSocket", "Primitives"]),
+        tests("ClientProtocolTests", ["Effort", "ClientProtocol", "Primitives"]),
+        tests(
+            "TokensTests",
+            ["Tokens", "Access", "ClientProtocol", "Rooms", "SystemOpenSSL", "Primitives"],
+            resources: [.copy("Signed")]
+        ),
+        tests(
+            "GatewayTests",
+            [
+                "Access", "Certificates", "OwnThread", "Gateway", "HTTPClient", "Locks", "Sessions", "SystemOpenSSL",
+                "VencejoClient", "Hubs", "Rooms",
+                "ClientProtocol",
+                "WebSocket", "EventLoops", "Primitives",
+                nioCore, nioPosix,
+            ]
+        ),
+    ]
+)
+
+// The node and its command line.
+targets += folder(
+    "Server",
+    [
+        // Runs once, at the start. Its table of settings would take the optimizer a minute.
+        shell(
+            "ClusterConfiguration",
+            ["Primitives", "RESP", "SWIM", "TOML", "WebSocket"],
+            unsafe(["-Onone"], .release)
         ),
         shell(
             "Admin",
@@ -191,15 +325,6 @@ let package = Package(
                 .product(name: "NIOConcurrencyHelpers", package: "swift-nio"),
             ]
         ),
-        shell(
-            "VencejoClient",
-            [
-                "ChannelTLS", "Primitives", "WebSocket", "ClientProtocol", "Rooms", "SystemOpenSSL", nioCore, nioPosix,
-                collections,
-            ]
-        ),
-
-        // Composition.
         shell(
             "Node",
             [
@@ -236,27 +361,40 @@ let package = Package(
                     )
                 ]
         ),
-        .executableTarget(
-            name: "bench",
-            dependencies: [
-                "Locks", "Primitives", "WebSocket", "CPosixShims", "HistoryChecker", histogram,
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ],
-            path: "bench",
-            swiftSettings: common
+        tests(
+            "AdminTests",
+            [
+                "OwnThread", "Certificates", "Access", "Admin", "ChannelTLS", "Locks", "PeerProtocol", "Primitives",
+                "Rooms", "SystemOpenSSL", nioCore, nioPosix,
+                logging,
+            ]
         ),
+        tests("ClusterConfigurationTests", ["Checkout", "ClusterConfiguration", "SWIM", "Primitives"]),
+        tests(
+            "ClusterTests",
+            [
+                "Checkout", "Effort", "Locks", "OwnThread", "Certificates", "RedisProcess", "RESP", "VencejoClient",
+                "WebSocket",
+                "HistoryChecker", "LogFormat",
+                "ClusterConfiguration", "Admin", logging,
+                "Access", "BackupFormat", "Gateway", "Primitives", "Broker", "LogStorage", "Node", "Sessions", "SWIM",
+                "SystemOpenSSL",
+                "bench", "vencejo",
+                nioCore, nioPosix,
+            ],
+            resources: [.copy("Clients"), .copy("Releases")]
+        ),
+    ]
+)
 
-        // Proof.
-        .target(name: "Certificates", path: "Tests/Certificates", swiftSettings: common),
-        .target(name: "Effort", path: "Tests/Effort", swiftSettings: common),
-        .target(name: "OwnThread", dependencies: ["Locks"], path: "Tests/OwnThread", swiftSettings: common),
-        .target(name: "Sandbox", path: "Tests/Sandbox", swiftSettings: common),
-        .target(name: "RedisProcess", dependencies: ["Locks"], path: "Tests/RedisProcess", swiftSettings: common),
-        pure("HistoryChecker", ["Primitives"]),
+// A whole cluster in virtual time.
+targets += folder(
+    "Simulation",
+    [
         .target(
             name: "DiskSimulation",
             dependencies: ["Locks", "LogStorage", "Primitives"],
-            path: "Tests/DiskSimulation",
+            path: "Tests/Simulation/DiskSimulation",
             swiftSettings: common + optimized
         ),
         .target(
@@ -267,7 +405,7 @@ let package = Package(
                 "HistoryChecker",
                 collections,
             ],
-            path: "Tests/SimulationKit",
+            path: "Tests/Simulation/SimulationKit",
             swiftSettings: common + optimized
         ),
         .executableTarget(
@@ -275,143 +413,67 @@ let package = Package(
             dependencies: [
                 "SimulationKit", .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
-            path: "Tests/Simulate",
+            path: "Tests/Simulation/Simulate",
             swiftSettings: common
         ),
-        .target(
-            name: "LocalRESP",
-            dependencies: [
-                "Gateway", "Hubs", "EventLoops", "Keys", "Primitives", "RESPServer", "Rooms", "SystemOpenSSL", nioCore,
-            ],
-            path: "Tests/LocalRESP",
-            swiftSettings: common
-        ),
-        .executableTarget(
-            name: "resp-test-server",
-            dependencies: ["LocalRESP", "RESPServer"],
-            path: "Tests/RESPTestServer",
-            swiftSettings: common
-        ),
-        tests("PrimitivesTests", ["Primitives"]),
-        tests("FanOutTests", ["FanOut", "Primitives"]),
-        tests("BackupFormatTests", ["BackupFormat", "Primitives"]),
-        tests("RESPTests", ["RESP", "Primitives"]),
-        tests("TOMLTests", ["Effort", "TOML", "Primitives"]),
-        tests(
-            "LuaTests",
-            ["Lua", "OwnThread", "RedisProcess", "Primitives"],
-            resources: [.copy("Answers")]
-        ),
-        tests("KeysTests", ["Effort", "Keys", "RESP", "Primitives"]),
-        tests("RedisImportTests", ["RedisImport", "Keys", "RESP", "Primitives"]),
-        tests("WebSocketTests", ["Effort", "WebSocket", "Primitives"]),
-        tests("ClientProtocolTests", ["Effort", "ClientProtocol", "Primitives"]),
-        tests("RaftTests", ["OwnThread", "Raft", "Primitives"], resources: [.copy("Scripts")]),
-        tests(
-            "LogStorageTests",
-            [
-                "Effort", "Locks", "OwnThread", "Sandbox", "LogStorage", "LogFormat", "BackupFormat", "DiskSimulation",
-                "Primitives",
-            ]
-        ),
-        tests("PeerProtocolTests", ["PeerProtocol", "Raft", "Rooms", "Keys", "Primitives"]),
-        tests(
-            "MeshTests",
-            [
-                "Locks", "OwnThread", "Certificates", "Cluster", "EventLoops", "PeerProtocol", "Raft", "Rooms",
-                "Primitives", "SystemOpenSSL", nioCore, nioPosix, logging,
-            ]
-        ),
-        tests(
-            "GossipTests",
-            [
-                "Locks", "OwnThread", "Admin", "Cluster", "ClusterConfiguration", "EventLoops", "Node", "Primitives",
-                "SWIM", "vencejo", nioCore, logging,
-            ]
-        ),
-        tests(
-            "TokensTests",
-            ["Tokens", "Access", "ClientProtocol", "Rooms", "SystemOpenSSL", "Primitives"],
-            resources: [.copy("Signed")]
-        ),
-        tests(
-            "GatewayTests",
-            [
-                "Access", "Certificates", "OwnThread", "Gateway", "HTTPClient", "Locks", "Sessions", "SystemOpenSSL",
-                "VencejoClient", "Hubs", "Rooms",
-                "ClientProtocol",
-                "WebSocket", "EventLoops", "Primitives",
-                nioCore, nioPosix,
-            ]
-        ),
-        tests(
-            "RedisAdapterTests",
-            [
-                "Locks", "OwnThread", "Certificates", "RedisProcess", "RedisAdapter", "RedisBackplane", "RESP",
-                "Hubs", "SystemOpenSSL", "PeerProtocol",
-                "Rooms", "EventLoops", "Primitives", "vencejo", nioCore,
-            ]
-        ),
-        tests(
-            "RESPServerTests",
-            [
-                "Effort", "Locks", "OwnThread", "LocalRESP", "RedisProcess", "RESPServer", "Hubs", "Keys", "Rooms",
-                "Primitives",
-            ]
-        ),
-        tests(
-            "AdminTests",
-            [
-                "OwnThread", "Certificates", "Access", "Admin", "ChannelTLS", "Locks", "PeerProtocol", "Primitives",
-                "Rooms", "SystemOpenSSL", nioCore, nioPosix,
-                logging,
-            ]
-        ),
-        tests("SystemOpenSSLTests", ["Certificates", "SystemOpenSSL"]),
-        tests("BenchTests", ["bench", "HistoryChecker", "Primitives"]),
-        tests("RoomsTests", ["Rooms", "Primitives"]),
-        tests("PlacementTests", ["Placement", "Primitives"]),
-        tests("SWIMTests", ["Effort", "OwnThread", "SWIM", "Primitives"]),
-        tests(
-            "BrokerTests",
-            [
-                "Effort", "OwnThread", "Hubs", "BackupFormat", "Broker", "Placement", "PeerProtocol", "Rooms", "Raft",
-                "Keys",
-                "Primitives",
-            ]
-        ),
-        tests(
-            "RedisBackplaneTests",
-            ["RedisBackplane", "RESP", "Hubs", "Keys", "PeerProtocol", "Rooms", "Primitives"]
-        ),
-        tests("EventLoopsTests", ["Locks", "Sandbox", "EventLoops", "Primitives", nioCore, nioPosix]),
-        tests("ClusterConfigurationTests", ["ClusterConfiguration", "SWIM", "Primitives"]),
-        tests("HistoryCheckerTests", ["Effort", "HistoryChecker", "Primitives"]),
         tests(
             "SimulationTests",
             ["Effort", "OwnThread", "SimulationKit", "HistoryChecker", "Broker", "Raft", "Primitives"]
         ),
-        tests(
-            "ClusterTests",
-            [
-                "Effort", "Locks", "OwnThread", "Certificates", "RedisProcess", "RESP", "VencejoClient", "WebSocket",
-                "HistoryChecker", "LogFormat",
-                "ClusterConfiguration", "Admin", logging,
-                "Access", "BackupFormat", "Gateway", "Primitives", "Broker", "LogStorage", "Node", "Sessions", "SWIM",
-                "SystemOpenSSL",
-                "bench", "vencejo",
-                nioCore, nioPosix,
-            ],
-            resources: [.copy("Clients"), .copy("Releases")]
-        ),
-        tests("TidyTests", []),
     ]
+)
+
+// What several test suites need.
+targets += folder(
+    "Support",
+    [
+        .target(name: "Certificates", path: "Tests/Support/Certificates", swiftSettings: common),
+        .target(name: "Checkout", path: "Tests/Support/Checkout", swiftSettings: common),
+        .target(name: "Effort", path: "Tests/Support/Effort", swiftSettings: common),
+        .target(name: "OwnThread", dependencies: ["Locks"], path: "Tests/Support/OwnThread", swiftSettings: common),
+        .target(name: "Sandbox", path: "Tests/Support/Sandbox", swiftSettings: common),
+    ]
+)
+
+// The benchmarks, and checks of the repository itself.
+targets += folder(
+    "Project",
+    [
+        .executableTarget(
+            name: "bench",
+            dependencies: [
+                "Locks", "Primitives", "WebSocket", "CPosixShims", "HistoryChecker", histogram,
+                .product(name: "ArgumentParser", package: "swift-argument-parser"),
+            ],
+            path: "bench",
+            swiftSettings: common
+        ),
+        tests("BenchTests", ["bench", "HistoryChecker", "Primitives"]),
+        tests("TidyTests", ["Checkout"]),
+    ]
+)
+
+let package = Package(
+    name: "vencejo",
+    products: [
+        .executable(name: "vencejo", targets: ["vencejo"]),
+        .executable(name: "bench", targets: ["bench"]),
+        .library(name: "VencejoClient", targets: ["VencejoClient"]),
+    ],
+    dependencies: [
+        .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
+        .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
+        .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
+        .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
+        .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
+    ],
+    targets: targets
 )
 
 let redisTargets = ["RedisBackplane", "RedisAdapter", "RedisBackplaneTests", "RedisAdapterTests"]
 if withoutRedis { package.targets.removeAll { redisTargets.contains($0.name) } }
 for target in package.targets where target.name == "Node" {
-    target.exclude = [withoutRedis ? "Redis" : "WithoutRedis"]
+    target.exclude = [withoutRedis ? "RedisMode" : "WithoutRedis"]
     guard withoutRedis else { continue }
     target.dependencies.removeAll {
         if case .byNameItem(let name, _) = $0 { redisTargets.contains(name) } else { false }

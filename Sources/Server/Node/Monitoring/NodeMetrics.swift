@@ -1,0 +1,422 @@
+import Access
+import Admin
+import Broker
+import ClusterConfiguration
+import EventLoops
+import Gateway
+import Hubs
+import Keys
+import LogStorage
+import PeerProtocol
+import Primitives
+import Rooms
+import Sessions
+import SystemOpenSSL
+
+/// All metrics of a node. Each record is a metric family of `/metrics` and a row of docs/reference/metrics.md. A test
+/// compares the two.
+package enum NodeMetrics {
+    /// The tables of docs/reference/metrics.md.
+    package static var sections: [(title: String, metrics: [MetricDescription])] {
+        [
+            (
+                "The node",
+                [
+                    node.map(\.description), drain.map(\.description), certificates.map(\.description),
+                    meshCertificates.map(\.description),
+                    audit.map(\.description), loops.map(\.description),
+                ]
+                .flatMap { $0 }
+            ),
+            ("Clients", gateway.map(\.description) + roles.map(\.description) + rooms.map(\.description)),
+            ("Quotas", QuotaReport.metrics.map(\.description)),
+            (
+                "Rooms and partitions",
+                fanOut.map(\.description) + partitions.map(\.description) + differences.map(\.description)
+            ),
+            ("The log", log.map(\.description)),
+            ("Keys", keys.map(\.description)),
+            ("Redis clients", redisClients.map(\.description)),
+            ("Links between nodes", links.map(\.description)),
+            ("Gossip", gossip.map(\.description)),
+            ("An external Redis", RedisBridge.metrics.map(\.description)),
+        ]
+    }
+
+    static var node: [Metric<ClusterConfiguration>] {
+        [
+            Metric("node_info", .gauge, "1, with the node's mode and version as labels.", by: ["mode", "version"]) {
+                [([$0.mode.rawValue, NodeReport.version], 1)]
+            },
+            Metric("log_lines_dropped_total", .counter, "Log messages that standard error did not take in time.") { _ in
+                LogOutput.standardError.droppedLines
+            },
+            Metric("slo_seconds", .gauge, "Service level objectives of cluster.toml, to compare with.", by: "objective")
+            {
+                [
+                    ("handshake_p95", $0.slo.handshakeP95.seconds), ("message_p95", $0.slo.messageP95.seconds),
+                    ("ping_p95", $0.slo.pingP95.seconds), ("client_recovery", $0.slo.clientRecovery.seconds),
+                    ("cluster_recovery", $0.slo.clusterRecovery.seconds),
+                ]
+            },
+            Metric("slo_ratio", .gauge, "Service level objectives of cluster.toml that are ratios.", by: "objective") {
+                [
+                    ("errors", $0.slo.errorRatio), ("send_errors", $0.slo.sendErrorRatio),
+                    ("churn", $0.slo.churnRatio),
+                ]
+            },
+        ]
+    }
+
+    static var fanOut: [Metric<UInt64>] {
+        [Metric("broadcasts_total", .counter, "Room messages fanned out to this node's sessions.") { Double($0) }]
+    }
+
+    static var certificates: [Metric<ClientCertificates?>] {
+        [
+            Metric(
+                "tls_certificate_seconds_left",
+                .gauge,
+                "Time until the first certificate for clients expires. Missing without TLS for clients."
+            ) { $0.map { Double($0.tls.current.expiry.secondsLeft) } }
+        ]
+    }
+
+    static var meshCertificates: [Metric<MeshCertificates?>] {
+        [
+            Metric(
+                "mesh_certificate_seconds_left",
+                .gauge,
+                "Time until this node's certificate for other nodes expires, or one of the authorities above it. "
+                    + "Missing without TLS between nodes."
+            ) { $0.map { Double($0.current.expiry.secondsLeft) } }
+        ]
+    }
+
+    static var audit: [Metric<[AuditLog]>] {
+        [
+            Metric(
+                "audit_lines_lost_total",
+                .counter,
+                "Lines that could not be written to the audit log. Missing without one."
+            ) { $0.isEmpty ? nil : $0.sum(\.lost) }
+        ]
+    }
+
+    static var roles: [Metric<ConnectionPlaces?>] {
+        [
+            Metric("role_connections", .gauge, "WebSockets of clients with each [[role]].", by: "role") {
+                $0?.roleCounts.map { ($0.role, $0.count) } ?? []
+            }
+        ]
+    }
+
+    static var rooms: [Metric<[(String, Int)]>] {
+        let help = "WebSockets in this node's largest rooms. Missing without admin.room_metrics."
+        return [Metric("room_connections", .gauge, help, by: "room") { $0 }]
+    }
+
+    static var drain: [Metric<Drain.Phase>] {
+        [
+            Metric("drain_state", .gauge, "1 for the state that the node is in.", by: "state") { phase in
+                Drain.Phase.allCases.map { ($0.rawValue, $0 == phase ? 1 : 0) }
+            }
+        ]
+    }
+
+    static var loops: [Metric<Shards>] {
+        [
+            Metric("event_loop_lag_seconds_max", .gauge, "Worst lateness of a shard's tick since start.", by: "shard") {
+                $0.all.map { (String($0.index), $0.pulse.lateness.max.seconds) }
+            },
+            Metric(
+                histogram: "event_loop_lag_seconds",
+                "Lateness of the ticks of all shards. All clients of a shard wait as long.",
+                bounds: LoopLag.bounds.map(\.seconds)
+            ) { shards in
+                let lags = shards.all.map(\.pulse.lateness)
+                let counts = (0...LoopLag.bounds.count).map { bucket in lags.sum { $0.counts[bucket] } }
+                return (counts, lags.reduce(0) { $0 + $1.total.seconds })
+            },
+            Metric(
+                "event_loop_busy_seconds_total",
+                .counter,
+                "Time that a shard has worked since start. A shard has no time left at 1 per second.",
+                by: "shard"
+            ) {
+                $0.all.map { (String($0.index), $0.pulse.busyTime.seconds) }
+            },
+        ]
+    }
+
+    /// Summed over all shards. Each shard has its own counters.
+    static var gateway: [Metric<[GatewayMetrics]>] {
+        [
+            .gauge("active_connections", "Open client connections.", sum: \.activeConnections),
+            .counter("connections_total", "Client connections accepted since start.", sum: \.connectionsTotal),
+            Metric("connections_closed_total", .counter, "Sessions closed, by WebSocket close code.", by: "code") {
+                total($0.map(\.closedByCode))
+            },
+            Metric("handshakes_refused_total", .counter, "Refused HTTP requests and upgrades, by status.", by: "status")
+            {
+                total($0.map(\.refusedByStatus))
+            },
+            Metric(
+                "clients_refused_total",
+                .counter,
+                "Clients turned away or closed, by reason. The node's log has examples.",
+                by: "reason"
+            ) { shards in ClientRefusal.allCases.map { reason in ("\(reason)", shards.sum { $0.refused(reason) }) } },
+            .counter("redirects_total", "New clients sent to a node with room.", sum: \.redirects),
+            .counter("clients_moved_total", "Sessions that a drain told to go to another node.", sum: \.moved),
+            .counter("clients_cut_total", "Clients cut off at the end of a drain's budget.", sum: \.cut),
+            .counter("messages_sent_total", "Messages queued to client connections.", sum: \.messagesSent),
+            .counter("messages_received_total", "Messages received from clients.", sum: \.messagesReceived),
+            Metric("heartbeat_last_timestamp", .gauge, "When a client last answered a ping, in seconds since 1970.") {
+                Double(($0.map(\.lastPong).max() ?? 0) / 1000)
+            },
+            .counter("acknowledged_total", "Messages that consumers have acknowledged.", sum: \.acknowledged),
+            .counter("redeliveries_total", "Messages that consumers were given again.", sum: \.redeliveries),
+            .counter("dead_letters_total", "Messages that went to a dead-letter room.", sum: \.deadLetters),
+            .counter("webhook_events_total", "Messages that webhooks and the lifecycle stream took.", sum: \.forwarded),
+            .counter("webhook_failures_total", "Attempts to send them that failed.", sum: \.forwardFailures),
+            .counter("webhook_dead_letters_total", "Messages that webhooks gave up.", sum: \.forwardsGivenUp),
+            .counter("webhook_missed_total", "Messages that were gone before they were sent.", sum: \.forwardsMissed),
+            .gauge("webhook_backlog_bytes", "Size of the messages that wait to be sent.", sum: \.forwardBacklogBytes),
+            .counter("send_errors_total", "Writes to client connections that failed.", sum: \.sendErrors),
+            .counter("client_bytes_in_total", "Bytes read from clients.", sum: \.bytesIn),
+            .counter("client_bytes_out_total", "Bytes written to clients.", sum: \.bytesOut),
+            .counter("deflate_plain_bytes_total", "Compressed publications before compression.", sum: \.plainBytes),
+            .counter("deflate_bytes_total", "Compressed publications after it, each once.", sum: \.deflatedBytes),
+            .gauge("queue_size", "Bytes in the connections' outbound queues.", sum: \.queuedBytes),
+            .counter("subscription_pauses_total", "Stored rooms left to the log by a full queue.", sum: \.pauses),
+            .counter("read_pauses_total", "Times that reading stopped for unanswered requests.", sum: \.readPauses),
+            Metric(
+                "messages_dropped_total",
+                .counter,
+                "Messages not delivered, by class and reason.",
+                by: ["class", "reason"]
+            ) { shards in
+                let classes: [(String, DeliveryClass)] = [
+                    ("best_effort", .bestEffort), ("guaranteed", .guaranteed), ("retained", .retained),
+                ]
+                return classes.flatMap { name, deliveryClass in
+                    DropReason.allCases.map { reason in
+                        ([name, "\(reason)"], shards.sum { $0.dropped(deliveryClass, reason) })
+                    }
+                }
+            },
+            Metric(
+                "requests_refused_total",
+                .counter,
+                "Client requests refused by a namespace's policy.",
+                by: "reason"
+            ) { shards in PolicyRefusal.allCases.map { reason in ("\(reason)", shards.sum { $0.refused(reason) }) } },
+            Metric("tokens_total", .counter, "Tokens of clients that were checked, by result.", by: "result") {
+                shards in
+                [("accepted", shards.sum(\.tokensAccepted))]
+                    + TokenRefusal.Reason.allCases.map { reason in ("\(reason)", shards.sum { $0.refused(reason) }) }
+            },
+            durations("auth_latency_seconds", "Time to find out who a client is.", \.identification),
+            durations("message_latency_seconds", "Publish accepted to socket write.", \.latency),
+        ]
+    }
+
+    private static func durations(
+        _ name: String,
+        _ help: String,
+        _ buckets: any KeyPath<GatewayMetrics, DurationBuckets> & Sendable
+    ) -> Metric<[GatewayMetrics]> {
+        Metric(histogram: name, help, bounds: GatewayMetrics()[keyPath: buckets].bounds.map(\.seconds)) { shards in
+            let all = shards.map { $0[keyPath: buckets] }
+            let counts = (all.first?.counts ?? []).indices.map { bucket in all.sum { $0.counts[bucket] } }
+            return (counts, all.reduce(0) { $0 + $1.sum.seconds })
+        }
+    }
+
+    /// Sums the counts of all shards by their number (a close code or a status), and sorts them by it.
+    private static func total(_ shards: [[UInt16: UInt64]]) -> [(String, UInt64)] {
+        shards.reduce(into: [:]) { $0.merge($1, uniquingKeysWith: &+) }.sorted { $0.key < $1.key }
+            .map { (String($0.key), $0.value) }
+    }
+
+    static var partitions: [Metric<[BrokerStatus]>] {
+        [
+            .counter(
+                "publishes_accepted_total",
+                "Guaranteed publishes appended here as owner.",
+                sum: \.counters.publishesAccepted
+            ),
+            .counter("publishes_refused_total", "Guaranteed publishes refused here.", sum: \.counters.publishesRefused),
+            Metric("pending_bytes", .gauge, "Publishes and commands of this node's clients that wait for an owner.") {
+                Double($0.first?.backlog.bytes ?? 0)
+            },
+            .counter(
+                "mesh_messages_shed_total",
+                "Messages and replies for other nodes that a full link had no room for.",
+                sum: \.counters.messagesShed
+            ),
+            .counter("publishes_duplicate_total", "Publishes recognized as repeated.", sum: \.counters.duplicates),
+            .counter(
+                "publishes_best_effort_total",
+                "Best-effort publishes ordered here.",
+                sum: \.counters.bestEffortPublishes
+            ),
+            .counter(
+                "publishes_scheduled_total",
+                "Scheduled messages published here at their time.",
+                sum: \.counters.scheduledPublishes
+            ),
+            Metric("scheduled_late_seconds_total", .counter, "The sum of the times by which they were late.") {
+                Double($0.sum(\.counters.scheduledLateness)) / 1000
+            },
+            .counter(
+                "lifecycle_dropped_total",
+                "Connections and joins that the lifecycle room was not told of.",
+                sum: \.counters.visitsDropped
+            ),
+            .counter("fanout_total", "Room messages sent to interested nodes as owner.", sum: \.counters.fannedOut),
+            .counter("ownerships_won_total", "Partitions taken over.", sum: \.counters.ownershipsWon),
+            .counter(
+                "gaps_repaired_total",
+                "Holes in a room's stream read again from its log.",
+                sum: \.counters.gapsRepaired
+            ),
+            .counter("gaps_announced_total", "Gaps announced to subscribers.", sum: \.gapsAnnounced),
+            .counter(
+                "snapshots_installed_total",
+                "Replicas replaced by a snapshot.",
+                sum: \.counters.snapshotsInstalled
+            ),
+            .gauge("partitions_owned", "Partitions that this node owns.") { shard in
+                shard.partitions.count { $0.owner == shard.node }
+            },
+            .gauge("partitions_degraded", "Partitions without an owner in reach.") {
+                $0.partitions.count { $0.isDegraded }
+            },
+            Metric(
+                "copies_missing",
+                .gauge,
+                "Copies of partitions and of the control group that are missing or not up to date, in the whole "
+                    + "cluster. Absent below feature level 3."
+            ) { $0.missingCopies.map(Double.init) },
+            .gauge("rooms", "Stored rooms in the copies here.") { $0.partitions.sum(\.rooms) },
+            .gauge("rooms_bytes", "About what their retained messages take.") { $0.partitions.sum(\.roomBytes) },
+            .gauge("presence_members", "Members of the rooms with presence that are owned here.") {
+                $0.presenceMembers
+            },
+            .gauge("scheduled_messages", "Messages that wait for their time in the partitions that are owned here.") {
+                $0.scheduledMessages
+            },
+            .gauge("scheduled_messages_blocked", "Those that are due, but whose partitions cannot take another room.") {
+                $0.blockedMessages
+            },
+            Metric("table_bytes_max", .gauge, "Size of the keyed rooms in the fullest partition here.") {
+                Double($0.map(\.largestTables).max() ?? 0)
+            },
+            // There are no skews until the cluster has agreed on a time.
+            Metric("clock_skew_seconds", .gauge, "How far the node's clock is ahead of the cluster's time.") {
+                ($0.first?.clockSkews.first).map { Double($0.milliseconds) / 1000 }
+            },
+            Metric("log_time_lead_seconds", .gauge, "How far a log owned here is ahead of the cluster's time.") {
+                ($0.map(\.logTimeLead).max() ?? .zero).seconds
+            },
+            Metric("load_operations", .gauge, "Publishes, units and reads of keys a second, as owner.") {
+                $0.flatMap(\.partitions).compactMap(\.load).sum(\.operations)
+            },
+            Metric("load_bytes", .gauge, "Bytes a second that these brought.") {
+                $0.flatMap(\.partitions).compactMap(\.load).sum(\.bytes)
+            },
+            .gauge("partitions_hot", "Partitions with a large part of this node's load.", sum: \.hot.count),
+            Metric(
+                "load_imbalance_ratio",
+                .gauge,
+                "How much the most loaded node is above the mean, told by the control leader."
+            ) { $0.compactMap(\.imbalance).first },
+        ]
+    }
+
+    /// How often each node's replica of a group differed from others.
+    static var differences: [Metric<[(node: String, group: GroupID, count: UInt64)]>] {
+        [
+            Metric(
+                "copies_differing_total",
+                .counter,
+                "How often a node's copy of a partition differed from the others, as found by the partition's owner.",
+                by: ["peer", "partition"]
+            ) { $0.map { ([$0.node, $0.group.description], $0.count) } }
+        ]
+    }
+
+    struct Log {
+        var statistics: LogStatistics
+        var pendingAppends: Int
+        var disk: DiskWatch
+    }
+
+    static var log: [Metric<Log>] {
+        [
+            Metric("log_syncs_total", .counter, "fsync calls of the write-ahead log.") { $0.statistics.syncs },
+            Metric("log_records_total", .counter, "Batches written to the write-ahead log.") { $0.statistics.records },
+            Metric("log_entries_total", .counter, "Entries written to the write-ahead log.") { $0.statistics.entries },
+            Metric("log_plain_bytes_total", .counter, "Bytes of batches before compression.") {
+                $0.statistics.plainBytes
+            },
+            Metric("log_stored_bytes_total", .counter, "Bytes of batches as stored.") { $0.statistics.storedBytes },
+            Metric("log_segment_bytes", .gauge, "Bytes in segment files.") { $0.statistics.segmentBytes },
+            Metric("log_segment_files", .gauge, "Segment files.") { $0.statistics.segmentFiles },
+            Metric("log_unflushed_bytes", .gauge, "Bytes in write-ahead files not yet in segments.") {
+                $0.statistics.unflushedBytes
+            },
+            Metric("log_pending_appends", .gauge, "Batches waiting for the disk.") { $0.pendingAppends },
+            Metric("disk_free_bytes", .gauge, "Bytes that the log may still take of its file system.") { $0.disk.free },
+            Metric("disk_has_room", .gauge, "0 while the node owns nothing because its disk has no room.") {
+                $0.disk.hasRoom ? 1 : 0
+            },
+        ]
+    }
+
+    /// A counter of the keys in each `[[key_category]]`.
+    private static func byCategory(
+        _ name: String,
+        _ help: String,
+        _ count: any KeyPath<KeyUseCounts, UInt64> & Sendable
+    ) -> Metric<[BrokerStatus]> {
+        Metric(name, .counter, "\(help), for each [[key_category]].", by: "category") { shards in
+            var sums: [String: UInt64] = [:]
+            for (category, uses) in shards.flatMap(\.keys.categories) {
+                sums[category, default: 0] += uses[keyPath: count]
+            }
+            return sums.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+        }
+    }
+
+    /// The keys in this node's replicas. Every replica counts the expiries and evictions that it applies.
+    static var keys: [Metric<[BrokerStatus]>] {
+        [
+            .gauge("keys", "Keys of Redis clients in this node's copies.", sum: \.keys.count),
+            .gauge("keys_memory_bytes", "What they take, as INFO's used_memory counts it.", sum: \.keys.memory),
+            .gauge("keys_memory_limit_bytes", "What they may take (maxmemory); 0: no bound.") {
+                Int($0.keys.maxMemory)
+            },
+            .counter("keys_evicted_total", "Keys evicted to make room.", sum: \.keys.uses.evicted),
+            .counter("keys_expired_total", "Keys whose time to live was over.", sum: \.keys.uses.expired),
+            .counter("keys_hits_total", "Look-ups that found their key.", sum: \.keys.uses.hits),
+            .counter("keys_misses_total", "Look-ups that did not.", sum: \.keys.uses.misses),
+            byCategory("key_category_hits_total", "Look-ups that found their key", \.hits),
+            byCategory("key_category_misses_total", "Look-ups that did not find it", \.misses),
+            byCategory("key_category_expired_total", "Keys whose time to live was over", \.expired),
+            byCategory("key_category_evicted_total", "Keys evicted to make room", \.evicted),
+            .counter(
+                "keys_unconfirmed_entries_total",
+                "Entries answered early here that no majority was known to have when the ownership was lost.",
+                sum: \.counters.keyEntriesUnconfirmed
+            ),
+            .counter(
+                "keys_slow_commands_total",
+                "Entries and reads of keys that were expected to take long, and ran on another thread.",
+                sum: \.counters.slowCommands
+            ),
+        ]
+    }
+}

@@ -1,0 +1,126 @@
+import Broker
+import ClusterConfiguration
+import EventLoops
+import Primitives
+import SystemOpenSSL
+
+/// Warnings for operators, in addition to those of the configuration itself.
+package enum NodeWarnings {
+    /// Descriptors for files, links, the log and the admin port.
+    private static let otherDescriptors = 256
+
+    /// Warns if the process may open fewer descriptors than the configured number of clients needs. Returns nil if
+    /// there are enough.
+    package static func descriptors(
+        _ configuration: ClusterConfiguration,
+        limit: UInt64 = DescriptorLimit.raise().soft
+    ) -> String? {
+        let hasRedisClients = configuration.nodes.contains { $0.respPort + $0.clusterPort + $0.sentinelPort > 0 }
+        let clients = hasRedisClients && configuration.mode != .redis ? configuration.resp.maxClients : 0
+        let needed = configuration.limits.maxConnections + clients + otherDescriptors
+        guard limit < UInt64(needed) else { return nil }
+        return "limits.max_connections = \(configuration.limits.maxConnections)"
+            + (clients > 0 ? " and resp.max_clients = \(clients) need" : " needs")
+            + " \(needed) open files, and this process may have \(limit): clients beyond that are refused. "
+            + "Raise it (LimitNOFILE= of systemd, ulimit -n, --ulimit nofile= of Docker), or lower these settings"
+    }
+
+    /// Returns why a node that ran here, as this user, could not use the files that the configuration names.
+    package static func files(_ configuration: ClusterConfiguration) -> [String] {
+        var problems: [String] = []
+        func check(_ use: () throws(NodeError) -> Void) {
+            do throws(NodeError) { try use() } catch { problems.append("\(error)") }
+        }
+        if !configuration.tls.certificates.isEmpty {
+            check { () throws(NodeError) in _ = try configuration.tls.makeContext() }
+        }
+        if configuration.auth.hasTokens {
+            check { () throws(NodeError) in _ = try configuration.auth.readTokenRules() }
+        }
+        if configuration.mode == .cluster { check { () throws(NodeError) in _ = try configuration.mesh.makeTLS() } }
+        return problems
+    }
+
+    /// Names the certificates that should have been renewed by now.
+    package static func expiry(clients: CertificateExpiry?, mesh: CertificateExpiry?) -> [String] {
+        func warning(_ expiry: CertificateExpiry?, _ name: String, _ effect: String) -> String? {
+            guard let expiry, expiry.isNear else { return nil }
+            let hours = abs(expiry.secondsLeft) / 3600
+            let time = hours < 48 ? "\(hours) hours" : "\(hours / 24) days"
+            return "\(name) \(expiry.secondsLeft < 0 ? "expired \(time) ago" : "expires in \(time)"): \(effect)"
+        }
+        return [
+            warning(
+                clients,
+                "a certificate for clients (tls.certificates)",
+                "renew it; clients refuse a node with an expired one"
+            ),
+            warning(
+                mesh,
+                "the certificate for other nodes (mesh.tls_certificate), or an authority above it (mesh.tls_ca),",
+                "renew it on all nodes; links that break after that are not made again (docs/operations/network.md)"
+            ),
+        ].compactMap { $0 }
+    }
+
+    /// The same for the files that the configuration names. Those that cannot be read are left to `files`.
+    package static func expiry(_ configuration: ClusterConfiguration) -> [String] {
+        var (clients, mesh): (TLSContext?, TLSContext?) = (nil, nil)
+        if !configuration.tls.certificates.isEmpty { clients = try? configuration.tls.makeContext() }
+        if configuration.mode == .cluster { mesh = try? configuration.mesh.makeTLS() }
+        return expiry(clients: clients?.expiry, mesh: mesh?.expiry)
+    }
+
+    /// The warnings at the start of a node. Warnings about the cluster are left out unless the file describes it, which
+    /// the file of a node that joined need not do.
+    static func atStart(_ configuration: ClusterConfiguration, knowsCluster: Bool) -> [String] {
+        (knowsCluster ? configuration.warnings : configuration.settingWarnings)
+            + [descriptors(configuration)].compactMap { $0 }
+    }
+
+    static func blocked(messages count: Int) -> [String] {
+        guard count > 0 else { return [] }
+        return [
+            "scheduled messages are overdue (\(count)), because their partitions have too many rooms to create theirs. "
+                + "Raise limits.rooms_per_partition, or shorten the retention of other rooms"
+        ]
+    }
+
+    /// How long a cluster counts as new.
+    private static let newFor: UInt64 = 3600 * 1000
+
+    /// Who sees this at a cluster with years of messages knows that its nodes have found the wrong directories.
+    private static func newCluster(
+        _ configuration: ClusterConfiguration,
+        _ directory: NodeDirectory,
+        at time: Timestamp
+    ) -> String? {
+        let record = directory.record
+        guard configuration.mode == .cluster, configuration.cluster.id.isEmpty, let cluster = record.cluster,
+            record.founded > 0, time - min(time, record.founded) < newFor
+        else { return nil }
+        let seconds = (time - min(time, record.founded)) / 1000
+        let age = seconds < 120 ? "\(seconds) s" : "\(seconds / 60) min"
+        return "this cluster is new, it was founded \(age) ago in \(directory.path). If it is the right one, set "
+            + "cluster.id = \"\(cluster)\", so that no node ever founds another one by mistake"
+    }
+
+    /// The warnings while the node runs, for the current members.
+    static func now(
+        _ configuration: ClusterConfiguration,
+        members: [ClusterNode],
+        directory: NodeDirectory,
+        at time: Timestamp = WallClock.now()
+    ) -> [String] {
+        var warnings =
+            configuration.settingWarnings + [newCluster(configuration, directory, at: time)].compactMap { $0 }
+        // After a restart, a node knows only the names and addresses of the others until it hears from the control
+        // group.
+        if configuration.mode != .cluster {
+            warnings = configuration.warnings
+        } else if members.allSatisfy({ !$0.zone.isEmpty }) {
+            warnings += configuration.clusterWarnings(of: members.map { ($0.host, $0.zone) })
+        }
+        return warnings + [descriptors(configuration), directory.warning].compactMap { $0 }
+    }
+}

@@ -1,0 +1,59 @@
+import ArgumentParser
+import ClientProtocol
+import ClusterConfiguration
+import EventLoops
+import Tokens
+
+/// `vencejo token`: makes a token for a client, to try things out. In production, backends make them.
+struct TokenCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "token",
+        abstract: "Make a token for a client, signed with auth.token_secret.",
+        discussion: """
+            For trying things out: `curl`, an SDK's getToken, or /ws?token=. In production your backend makes the \
+            tokens, with any library for JSON Web Tokens. docs/operations/security.md has examples.
+            """
+    )
+
+    @Option(help: "The user's name. Without it, the client is a guest.") var user: String?
+    @Option(name: .customLong("role"), help: "A role of the client. Can be repeated.") var roles: [String] = []
+    @Option(name: .customLong("room"), help: "A room that the client is in from the start. Can be repeated.")
+    var rooms: [String] = []
+    @Option(help: "Make a token for a subscription to this room instead, which the client sends with its request.")
+    var subscription: String?
+    @Option(help: "Seconds until the token expires; 0: never.") var ttl = 3600
+    @OptionGroup var configurationOptions: ConfigurationOptions
+
+    func validate() throws {
+        if !(0...315_360_000).contains(ttl) { throw ValidationError("--ttl is 0 to 315360000 seconds (ten years)") }
+    }
+
+    func run() throws {
+        let configuration = try configurationOptions.load()
+        let secret = configuration.auth.tokenSecret
+        guard !secret.isEmpty else {
+            Output.error("vencejo: auth.token_secret is empty: set it, or VENCEJO_AUTH_TOKEN_SECRET")
+            throw ExitCode(78)
+        }
+        Output.line(try TokenKeys.sign(claims(configuration.auth), secret: secret.text))
+    }
+
+    private func claims(_ auth: ClusterConfiguration.Auth) -> [UInt8] {
+        func quoted(_ text: String) -> String {
+            var out: [UInt8] = []
+            JSONWriter.append(text: text, to: &out)
+            return String(decoding: out, as: UTF8.self)
+        }
+        func list(_ texts: [String]) -> String { "[" + texts.map(quoted).joined(separator: ",") + "]" }
+        let now = WallClock.now() / 1000
+        var members = ["\"iat\":\(now)"]
+        if ttl > 0 { members.append("\"exp\":\(now + UInt64(ttl))") }
+        if let user { members.append("\"sub\":\(quoted(user))") }
+        if !auth.tokenAudience.isEmpty { members.append("\"aud\":\(quoted(auth.tokenAudience))") }
+        if !auth.tokenIssuer.isEmpty { members.append("\"iss\":\(quoted(auth.tokenIssuer))") }
+        if !rooms.isEmpty { members.append("\"channels\":\(list(rooms))") }
+        if let subscription { members.append("\"channel\":\(quoted(subscription))") }
+        if !roles.isEmpty { members.append("\(quoted(auth.tokenRoles)):\(list(roles))") }
+        return Array("{\(members.joined(separator: ","))}".utf8)
+    }
+}

@@ -1,0 +1,107 @@
+import ArgumentParser
+import ClusterConfiguration
+import RESP
+
+/// `vencejo import`.
+struct ImportCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "import",
+        abstract: "Take over all keys of a Redis server, while it is in use, or those of its files.",
+        discussion: """
+            SOURCE is redis://[user:password@]host:port, or rediss:// for TLS, an RDB file, an AOF file, or the \
+            directory of an AOF (appendonlydir). From a server, the import first copies all keys and then follows what \
+            changes. When it says that it has caught up, stop the writers, move the clients to Vencejo, and press \
+            Ctrl-C. See docs/getting-started/coming-from-redis.md. Exit code 1 if the keys are not complete.
+            """
+    )
+
+    @Argument(help: "Where the keys come from.")
+    var source: String
+
+    @Option(
+        name: .long,
+        help: """
+            The node that gets the keys: host:port, redis://:password@host:port, or rediss:// for TLS. Default: as \
+            configured.
+            """
+    )
+    var to: String?
+
+    @Flag(name: .long, help: "Delete all keys of the cluster first. Without this, a cluster with keys is refused.")
+    var replace = false
+
+    @Flag(name: .long, help: "Then also take over the users (ACL) of the server, except the default user.")
+    var users = false
+
+    @Option(name: .long, help: "End by itself when the source has written nothing for so many seconds.")
+    var untilIdle: Double?
+
+    @Flag(name: .long, help: "One JSON object a second, and one for the result.")
+    var json = false
+
+    @OptionGroup var configurationOptions: ConfigurationOptions
+
+    func validate() throws {
+        if let untilIdle, untilIdle < 0 { throw ValidationError("--until-idle must not be negative") }
+        if users, !source.hasPrefix("redis") || !source.contains("://") {
+            throw ValidationError("--users needs a server as the source: files have no users")
+        }
+    }
+
+    func run() async throws {
+        let endpoints = try endpoints()
+        let stop = ImportStop()
+        let signals = Task { for await _ in Interrupts.stream() { stop.request() } }
+        defer { signals.cancel() }
+        let (address, replaces, takesUsers, idleSeconds, isJSON) = (source, replace, users, untilIdle, json)
+        let isComplete: Bool = await withCheckedContinuation { continuation in
+            BackgroundThread.detach {
+                let report = ImportReport(json: isJSON)
+                do throws(ImportFailure) {
+                    var settings = ImportRun.Settings(source: try ImportSource(address), endpoints: endpoints)
+                    settings.replaces = replaces
+                    settings.idleSeconds = idleSeconds
+                    try ImportRun(settings, stop: stop, report: report).run()
+                    let hasUsers = takesUsers ? try ImportCommand.takeUsers(settings, report) : true
+                    continuation.resume(returning: report.isComplete && hasUsers)
+                } catch {
+                    Output.error("vencejo: \(error.reason)")
+                    continuation.resume(returning: false)
+                }
+            }
+        }
+        guard isComplete else { throw ExitCode.failure }
+    }
+
+    /// Returns false if some users were not taken.
+    private static func takeUsers(_ settings: ImportRun.Settings, _ report: ImportReport) throws(ImportFailure) -> Bool
+    {
+        guard case .server(let source) = settings.source else { return true }
+        let target = try ImportTarget(settings.endpoints).endpoint
+        do throws(ImportSocketError) {
+            let outcome = try ImportUsers.copy(from: source, to: target)
+            report.note("\(outcome.count) users")
+            for refusal in outcome.refusals { Output.error("vencejo: not taken: \(refusal)") }
+            return outcome.refusals.isEmpty
+        } catch {
+            throw .target("the users were not taken: \(error.description)")
+        }
+    }
+
+    /// The nodes that may get the keys, in the order in which they are tried.
+    private func endpoints() throws -> [RedisEndpoint] {
+        if let to {
+            do throws(RedisURL.Malformed) {
+                return [RedisEndpoint(try RedisURL(to.contains("://") ? to : "redis://\(to)"))]
+            } catch {
+                throw ValidationError("--to \(error.reason)")
+            }
+        }
+        let configuration = try configurationOptions.load()
+        let endpoints = RedisEndpoint.all(of: configuration)
+        guard !endpoints.isEmpty else {
+            throw ValidationError("\(configuration.path) has no node with a resp_port: name one with --to")
+        }
+        return endpoints
+    }
+}

@@ -1,0 +1,94 @@
+import Checkout
+import ClusterConfiguration
+import Foundation
+import Node
+import Testing
+
+/// What the production check and `vencejo explain` learn from the access function.
+@Suite struct ProductionReportTests {
+    private static let tenants = """
+        mirror = [{ key_prefix = "acme:stock:", room = "stock" }]
+        lifecycle.room = "$lifecycle"
+        [[namespace]]
+        prefix = "acme:"
+        subscribe_roles = ["acme"]
+        publish_roles = ["acme"]
+        ack_timeout = "1s"
+        dead_letter_room = "failed"
+        [[namespace]]
+        prefix = "acme:board"
+        keyed = true
+        """
+
+    private func load(_ text: String, denies: Bool = false) throws -> ClusterConfiguration {
+        var environment = ["VENCEJO_AUTH_ORIGINS": "https://example.org"]
+        let text = denies ? "auth.default_access = 'deny'\n" + text : text
+        for name in ["CLUSTER_SECRET", "AUTH_TOKEN_SECRET", "AUTH_API_KEY", "RESP_PASSWORD", "ADMIN_PASSWORD"] {
+            environment["VENCEJO_" + name] = "0123456789abcdef"
+        }
+        let node = "node = [{ id = 'a', data_dir = 'd' }]\n"
+        return try ClusterConfiguration.load(text: node + text, path: "c", environment: environment)
+    }
+
+    @Test("the check names every room that any token can use, and none is left if access is denied by default")
+    func openRooms() throws {
+        let openings = ProductionReport(try load(Self.tenants)).openings
+        let keys = ["acme:board", ""].flatMap { prefix in
+            ["subscribe", "publish"].map { #"namespace[prefix "\#(prefix)"].\#($0)_roles"# }
+        }
+        try #require(openings.map(\.key) == keys)
+        let rooms = ["ws_broadcast", "stock", "failed", "__keyevent@", "$lifecycle"]
+        #expect(rooms.map { openings[2].advice.contains($0) } == [true, true, true, true, false])
+        #expect(rooms.map { openings[3].advice.contains($0) } == [true, false, true, true, false])
+        #expect(ProductionReport(try load(Self.tenants, denies: true)).openings == [])
+    }
+
+    @Test("rooms that are opened explicitly are named, too, by the setting that opens them")
+    func explicit() throws {
+        for (settings, expected) in [
+            ("anonymous_subscribe = true, anonymous_publish = true", ["anonymous_subscribe", "anonymous_publish"]),
+            ("subscribe_roles = ['*']", ["subscribe_roles"]), ("anonymous_publish = true, publish_roles = ['a']", []),
+        ] {
+            let report = ProductionReport(try load("namespace = [{ prefix = 'dm#', \(settings) }]", denies: true))
+            #expect(report.openings.map(\.key) == expected.map { ##"namespace[prefix "dm#"].\##($0)"## })
+        }
+    }
+
+    @Test("the check recommends denying by default, a right to share cursors, and limits per user")
+    func recommendations() throws {
+        let keys = [
+            "auth.default_access", #"namespace[prefix ""].shared_cursor_roles"#, "limits.cursors_per_user",
+            "limits.rooms_per_user",
+        ]
+        #expect(ProductionReport(try load("")).recommendations.map(\.key) == keys)
+    }
+
+    @Test("the configuration in docs/operations/tenants.md passes the check, and is explained as the page says")
+    func documented() async throws {
+        let page = try String(contentsOfFile: Checkout.root + "/docs/operations/tenants.md", encoding: .utf8)
+        let configuration = try load(page.components(separatedBy: "```toml")[1].components(separatedBy: "```")[0])
+        let report = ProductionReport(configuration)
+        #expect(report.openings == [] && report.recommendations == [])
+        for (request, room) in [(AccessExplanation.Request.subscribe, "acme:chat"), (.publish, "ws_broadcast")] {
+            let gus = AccessExplanation.Client.user("gus", roles: ["globex"])
+            let answer = try await AccessExplanation.explain(request, in: room, by: gus, configuration)
+            #expect(!answer.isAllowed && page.contains("denied by \(answer.rule): \(answer.reason)\n"))
+        }
+    }
+
+    @Test("explain names the rule that decides")
+    func rules() async throws {
+        let configuration = try load(Self.tenants)
+        let ann = AccessExplanation.Client.user("ann", roles: ["acme"])
+        let cases: [(AccessExplanation.Client, AccessExplanation.Request, String, Bool, String)] = [
+            (ann, .publish, "acme:1", true, "publish_roles"), (ann, .history, "stock", true, "auth.default_access"),
+            (ann, .subscribe, "#bob", false, "room"), (ann, .presence, "acme:1", false, "presence"),
+            (.anonymous, .shareCursor, "a", false, "anonymous_subscribe"), (.backend, .publish, "stock", false, "room"),
+            (.backend, .publish, "$a", true, "auth.api_key"), (.token("a.b.c"), .subscribe, "a", false, "token"),
+        ]
+        for (client, request, room, isAllowed, rule) in cases {
+            let answer = try await AccessExplanation.explain(request, in: room, by: client, configuration)
+            #expect(answer.isAllowed == isAllowed && answer.rule.hasSuffix(rule), "\(answer)")
+        }
+    }
+}

@@ -1,0 +1,129 @@
+import BackupFormat
+import Checkout
+import Effort
+import Foundation
+import Glibc
+import Node
+import Primitives
+import Testing
+import VencejoClient
+
+@testable import vencejo
+
+extension RealProcesses {
+    /// Which backup may continue which, and what a chain can restore.
+    @Suite(.timeLimit(.minutes(5))) struct BackupChainTests {
+        /// Takes the next backup of the series, and returns its path.
+        @discardableResult
+        private func next(_ cluster: ProcessCluster, _ folder: String, isFull: Bool, _ more: String...) async throws
+            -> String
+        {
+            let before = BackupFiles.list(folder)
+            let text = try await cluster.succeed(["backup", "--to", folder, "--since", "last"] + more)
+            let file = try #require(BackupFiles.list(folder).first { !before.contains($0) })
+            #expect(file.hasSuffix("-log.backup") != isFull, "\(text)")
+            return file
+        }
+
+        @Test("a cluster neither continues nor deletes the backups of another one with its name")
+        func twoClusters() async throws {
+            try await ProcessCluster.runForBackups { cluster, folder in
+                let foreign = try await next(cluster, folder, isFull: true)
+                await cluster.kill(0)
+                try FileManager.default.removeItem(atPath: cluster.nodes[0].data)
+                _ = try await cluster.startForBackups()
+                let own = try await next(cluster, folder, isFull: true, "--keep", "1")
+                #expect(BackupFiles.list(folder) == [foreign, own])
+
+                // Without an id, as in version 0.3.0, only the log tells them apart.
+                for file in [foreign, own] {
+                    try BackupFiles.rewrite(file, header: { $0.clusterID = nil })
+                    try await cluster.succeed(["backup", "--to", file + ".next", "--since", file])
+                    #expect(try (BackupKeys().header(of: file + ".next").since != nil) == (file == own))
+                }
+                let last = try await next(cluster, folder, isFull: true, "--keep", "1")
+                #expect(BackupFiles.list(folder, ".backup") == [foreign, own, last])
+                try await cluster.restoreFirstNode([own, own + ".next"])
+            }
+        }
+
+        @Test("a chain with a missing or truncated file fails the check, and is followed by a full backup")
+        func broken() async throws {
+            try await ProcessCluster.runForBackups { cluster, folder in
+                try await cluster.fail(["backup", "check", folder], saying: "has no *.backup files")
+                try await next(cluster, folder, isFull: true)
+                let middle = try await next(cluster, folder, isFull: false)
+                try await next(cluster, folder, isFull: false)
+                try await cluster.succeed(["backup", "check", folder])
+                unlink(middle)
+                try await cluster.fail(["backup", "check", folder], saying: "is missing")
+                let base = try await next(cluster, folder, isFull: true)
+                let last = try await next(cluster, folder, isFull: false)
+                truncate(base, 500)
+                #expect(
+                    try await cluster.succeed(["backup", "--to", folder + ".backup", "--since", last]).contains(
+                        "taking a full backup"
+                    )
+                )
+                try await cluster.fail(["backup", "check", folder], saying: "is damaged")
+                try await next(cluster, folder, isFull: true)
+                truncate(try await next(cluster, folder, isFull: false), 10)
+                try await next(cluster, folder, isFull: true)
+            }
+        }
+
+        @Test(
+            "a moment between two backups is restored after its messages were dropped, unless no log is held",
+            arguments: Effort.of([true], thorough: [true, false])
+        )
+        func between(isHeld: Bool) async throws {
+            let log = "snapshot_every_entries = 32\nretention_count = 5\n" + (isHeld ? "" : "backup_hold_size = 0")
+            try await ProcessCluster.runForBackups(log) { cluster, folder in
+                func publish(_ numbers: ClosedRange<Int>) async throws {
+                    let client = try await cluster.client(0)
+                    for number in numbers { _ = try await client.publish("orders", Array("\(number)".utf8)) }
+                    await client.close()
+                }
+                func moment() async throws -> [String] {
+                    try await Task.sleep(for: .milliseconds(1050))
+                    return ["--until", UTCText.of(UInt64(Date().timeIntervalSince1970 * 1000) - 20)]
+                }
+                try await publish(1...3)
+                let early = isHeld ? [] : try await moment()
+                let base = try await next(cluster, folder, isFull: true)
+                try await publish(4...5)
+                let until = try await moment()
+                await cluster.kill(0)
+                _ = try await cluster.startForBackups()
+                try await publish(6...200)
+                let files = [base, try await next(cluster, folder, isFull: false)]
+                let checked = try await cluster.succeed(["backup", "check", folder])
+                #expect(checked.contains("every moment from 20") && checked.contains(", and ") != isHeld, "\(checked)")
+                if !isHeld {
+                    try await cluster.fail(
+                        ["restore", "--data", folder] + files + until,
+                        saying: "can only be restored from"
+                    )
+                }
+                try await cluster.restoreFirstNode(files + (isHeld ? until : early))
+                let client = try await cluster.client(0)
+                #expect(try await client.history("orders").messages.map(\.offset) == Array(1...(isHeld ? 5 : 3)))
+                await client.close()
+            }
+        }
+
+        @Test("a chain that version 0.3.0 has written passes the check and a drill")
+        func released() async throws {
+            var options = ProcessCluster.Options()
+            (options.nodes, options.partitions) = (1, 2)
+            try await ProcessCluster.run(options) { cluster in
+                let folder = Checkout.root + "/Tests/Server/ClusterTests/Releases/0.3.0-backups"
+                #expect(try await cluster.succeed(["backup", "check", folder]).contains("without a cluster id"))
+                let text = try await cluster.succeed(
+                    ["restore", "--drill", "--work", cluster.directory] + BackupFiles.list(folder)
+                )
+                #expect(text.contains("1 rooms with 130 messages") && text.contains("1 scheduled messages"), "\(text)")
+            }
+        }
+    }
+}

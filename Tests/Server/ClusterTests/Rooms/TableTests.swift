@@ -1,0 +1,107 @@
+import Checkout
+import Foundation
+import Testing
+
+@testable import vencejo
+
+extension RealProcesses {
+    @Suite struct TableTests {
+        private static let secret = "a secret for the tokens of the tests only"
+        /// The SDK is only on npm, so it has to be brought (docs/internals/contributing.md).
+        private static let sdk = ProcessInfo.processInfo.environment["VENCEJO_CENTRIFUGE_JS"]
+
+        /// Runs a script that gets the nodes' addresses, with those of the room's owner last. That node is killed
+        /// when the script says "ready".
+        private func run(_ script: String, _ arguments: [String], killing room: String, _ sections: String) async throws
+        {
+            var options = redisClients(keyPartitions: 2, sections: sections)
+            options.clusterKeys = "threads = 2"
+            options.environment = [
+                "VENCEJO_AUTH_TOKEN_SECRET": TableTests.secret, "VENCEJO_AUTH_API_KEY": "backend",
+                "VENCEJO_AUTH_WEBHOOK_SECRET": "whsec_" + Data(TableTests.secret.utf8).base64EncodedString(),
+            ]
+            try await ProcessCluster.run(options) { cluster in
+                try await cluster.startAndAwaitReady()
+                try await cluster.awaitNewestLevel()
+                let owner = try #require(await cluster.owner(of: room))
+                let nodes = [1, 2, 0].map { cluster.nodes[(owner + $0) % 3] }
+                let addresses = nodes.map { "127.0.0.1:\($0.gateway)" } + ["\(nodes[0].resp)"]
+                try await Python.with(script, arguments + [TableTests.secret] + addresses) { python, lines in
+                    func says(_ word: String) async throws -> Bool {
+                        try await eventually(within: 80) { lines.all.contains(word) || python.exit != nil }
+                            && lines.all.contains(word)
+                    }
+                    try #require(try await says("ready"), "\(lines.all)")
+                    await cluster.kill(owner)
+                    #expect(try await says("done"), "\(lines.all)")
+                    print(lines.all.filter { $0.contains(" after ") })
+                }
+            }
+        }
+
+        @Test(
+            "webhooks and a Redis consumer group get every event in order, while the receiver is down and a node dies",
+            .enabled(
+                if: Python.has("centrifuge, jwt, redis, standardwebhooks"),
+                "needs a Python with centrifuge-python, PyJWT, redis and standardwebhooks"
+            ),
+            .timeLimit(.minutes(3))
+        )
+        func lifecycle() async throws {
+            let port = try FreePorts.take(1)[0]
+            let sections = """
+                [lifecycle]
+                room = "$lifecycle"
+                stream = "events"
+                [[namespace]]
+                prefix = "hall"
+                lifecycle = true
+                report = true
+                [[namespace]]
+                prefix = "board"
+                keyed = true
+                [[mirror]]
+                key_prefix = "stock:"
+                room = "stock"
+                [[webhook]]
+                name = "all"
+                url = "http://127.0.0.1:\(port)/all"
+                [[webhook]]
+                name = "picky"
+                url = "http://127.0.0.1:\(port)/picky"
+                room = "orders"
+                events = ["paid"]
+                max_attempts = 3
+
+                """
+            try await run("lifecycle.py", ["\(port)"], killing: "$lifecycle", sections)
+        }
+
+        @Test(
+            "centrifuge-js in Chromium follows tables and members through a failover, and the outbox survives its page",
+            .enabled(
+                if: sdk != nil && installed("chromium") != nil && Python.has("jwt, redis"),
+                "needs Chromium, a Python with PyJWT and redis, and centrifuge.js 5.7.1 in VENCEJO_CENTRIFUGE_JS"
+            ),
+            .timeLimit(.minutes(3))
+        )
+        func browser() async throws {
+            let sections = """
+                [[namespace]]
+                prefix = "hall"
+                presence = true
+                join_leave = true
+                presence_data = 100
+                [[namespace]]
+                prefix = "board"
+                keyed = true
+                [[mirror]]
+                key_prefix = "stock:"
+                room = "stock"
+
+                """
+            let files = [try #require(TableTests.sdk), Checkout.root + "/Sources/Web/Outbox/outbox.js"]
+            try await run("browser.py", files, killing: "board", sections)
+        }
+    }
+}
