@@ -30,14 +30,14 @@ package struct KeyRead: Equatable, Sendable {
     /// Repeated in the reply. Unique per sender and partition, even if the sender restarts.
     package var token: UInt64
     package var relay: RelayID
-    /// An encoded `KeyUnit`.
-    package var unit: ArraySlice<UInt8>
+    /// An encoded `KeyBatch`.
+    package var batch: ArraySlice<UInt8>
 
-    package init(partition: PartitionID, token: UInt64, relay: RelayID, unit: ArraySlice<UInt8>) {
+    package init(partition: PartitionID, token: UInt64, relay: RelayID, batch: ArraySlice<UInt8>) {
         self.partition = partition
         self.token = token
         self.relay = relay
-        self.unit = unit
+        self.batch = batch
     }
 }
 
@@ -124,7 +124,7 @@ extension KeyRead {
         writer.write(partition)
         writer.writeVarint(token)
         writer.write(relay.rawValue)
-        writer.writeBytes(unit)
+        writer.writeBytes(batch)
     }
 }
 
@@ -186,7 +186,7 @@ extension PeerDecoder {
         let partition = try partition()
         let token = try reader.readVarint()
         let relay = RelayID(rawValue: try reader.read())
-        return KeyRead(partition: partition, token: token, relay: relay, unit: try slice(limit: .max, "key unit"))
+        return KeyRead(partition: partition, token: token, relay: relay, batch: try slice(limit: .max, "key unit"))
     }
 
     mutating func keyReadReply() throws(DecodeError) -> KeyReadReply {

@@ -287,14 +287,14 @@ struct PeerDecoder {
         return list
     }
 
-    private mutating func missingCopies() throws(DecodeError) -> [MissingCopies] {
+    private mutating func missingCopies() throws(DecodeError) -> [MissingReplicas] {
         let count = try elements(atLeast: 3, "copies")
-        var list: [MissingCopies] = []
+        var list: [MissingReplicas] = []
         list.reserveCapacity(count)
         for _ in 0..<count {
             let group = try group()
             let term = try reader.readVarint()
-            list.append(MissingCopies(group: group, term: term, count: Int(clamping: try reader.readVarint())))
+            list.append(MissingReplicas(group: group, term: term, count: Int(clamping: try reader.readVarint())))
         }
         return list
     }

@@ -32,7 +32,7 @@ package enum PeerMessage: Equatable, Sendable {
     case owners([Ownership])
     /// How many copies groups lack that the sender leads: of all these groups on a new link, and later of those for
     /// which the number changes. Only sent if the cluster's feature level is 3 or higher.
-    case copies([MissingCopies])
+    case copies([MissingReplicas])
     /// Whether the sender's replica has a backlog of committed entries to apply. Since feature level 4.
     case replaying(GroupID, isOn: Bool)
     /// From the leader of an idle group: asks for a digest of the replica at this index, with the log from `from` on.
@@ -120,7 +120,7 @@ package enum PeerMessage: Equatable, Sendable {
 }
 
 /// How many up-to-date copies a group lacks, as its leader counts them.
-package struct MissingCopies: Equatable, Sendable {
+package struct MissingReplicas: Equatable, Sendable {
     package var group: GroupID
     /// The leader's term. A later leader knows better.
     package var term: Term
@@ -142,7 +142,7 @@ package struct PublishStream: Equatable, Sendable {
     package var attempt: UInt32
     package var first: UInt64
     package var acknowledgedBelow: UInt64
-    /// Encoded `PublishCommand`s, or `KeyUnit`s for a key partition.
+    /// Encoded `PublishCommand`s, or `KeyBatch`s for a key partition.
     package var commands: [ArraySlice<UInt8>]
 
     package init(

@@ -154,15 +154,15 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
 
     /// Waits until there is something to do, and returns the number of ready descriptors.
     private func wait(_ ready: UnsafeMutablePointer<vencejo_ready>) -> Int {
-        let patience = patience()
-        guard patience != 0 else { return poll(ready, 0) }
+        let timeout = timeout()
+        guard timeout != 0 else { return poll(ready, 0) }
         let start = MonotonicClock.now()
         defer {
             let time = MonotonicClock.now() - start
             idleTime = idleTime + time
             busyPolling?.waited(time)
         }
-        guard busyPolling?.isWorthwhile(at: start) == true else { return poll(ready, patience) }
+        guard busyPolling?.isWorthwhile(at: start) == true else { return poll(ready, timeout) }
         var (count, now) = (0, start)
         while count == 0, now - start < BusyPolling.limit {
             sched_yield()
@@ -171,11 +171,11 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
         }
         busyPolling?.looked(from: start, to: now)
         // The next timer is closer than before.
-        return count > 0 ? count : poll(ready, self.patience())
+        return count > 0 ? count : poll(ready, self.timeout())
     }
 
-    private func poll(_ ready: UnsafeMutablePointer<vencejo_ready>, _ patience: Int64) -> Int {
-        Int(vencejo_epoll_wait(epoll, ready, Int32(EpollLoop.eventsAtOnce), patience))
+    private func poll(_ ready: UnsafeMutablePointer<vencejo_ready>, _ timeout: Int64) -> Int {
+        Int(vencejo_epoll_wait(epoll, ready, Int32(EpollLoop.eventsAtOnce), timeout))
     }
 
     private func handle(_ ready: vencejo_ready) {
@@ -211,7 +211,7 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
     }
 
     /// Returns how long to wait for sockets, in nanoseconds. Negative means no limit.
-    private func patience() -> Int64 {
+    private func timeout() -> Int64 {
         let mayWait =
             tasks.isEmpty && unended == nil
             && posted.withLock { posted in

@@ -14,7 +14,7 @@ import Rooms
 /// - a `Relay` for each partition of this shard, which talks to the partition's owner on any node,
 /// - a `Replica` for each Raft group with a replica on this shard; the leader's has an `Owner` that serves the
 ///   partition,
-/// - `ReplicaTable`, `MembershipChanges` and `LeadershipTransfers`, which move replicas and leaderships between nodes.
+/// - `Replicas`, `MembershipChanges` and `LeadershipTransfers`, which move replicas and leaderships between nodes.
 ///
 /// Inputs are methods that only record what happened. `settle()` then does the work of the turn once for all inputs: it
 /// gathers publishes into one log entry per partition, and messages into one frame per node. The `outbox` holds the
@@ -31,7 +31,7 @@ package final class Broker: PeerMessageRouter {
     package let hub: Hub
     let memberships: MembershipChanges
     let leaderships: LeadershipTransfers
-    let copies: CopyCount
+    let copies: ReplicaCount
     private(set) var readiness = Readiness()
     let digests: DigestMaker
     let comparison: ReplicaComparison
@@ -117,11 +117,11 @@ package final class Broker: PeerMessageRouter {
         self.settings = settings
         context = ShardContext(settings: settings, now: now, wall: wall)
         hub = context.hub
-        context.relays = RelayTable(context)
-        context.replicas = ReplicaTable(context)
+        context.relays = Relays(context)
+        context.replicas = Replicas(context)
         memberships = MembershipChanges(context)
         leaderships = LeadershipTransfers(context)
-        copies = CopyCount(context)
+        copies = ReplicaCount(context)
         digests = DigestMaker(context)
         comparison = ReplicaComparison(context)
         ownWall = wall
@@ -206,8 +206,8 @@ package final class Broker: PeerMessageRouter {
             settleDoubt()
             tellDoubtful()
         }
-        hub.mayOrder = featureLevel >= 3
-        hub.hasFeatureLevel4 = featureLevel >= 4
+        hub.supportsOperations = featureLevel >= 3
+        hub.tracksAuthorsAndAttempts = featureLevel >= 4
         while let (number, result) = hub.ownReads.popLast() {
             for mirror in context.mirrors { mirror.take(result, to: number) }
         }
@@ -492,7 +492,7 @@ package final class Broker: PeerMessageRouter {
         case .keyRead(let read):
             if let owner = keyOwner(read.partition) {
                 let asker = KeyOwner.Read.Asker.relay(node, token: read.token)
-                owner.take(KeyOwner.Read(asker: asker, relay: read.relay, unit: read.unit))
+                owner.take(KeyOwner.Read(asker: asker, relay: read.relay, batch: read.batch))
             } else {
                 let status = KeyReadReply.Status.notOwner(otherOwner(read.partition))
                 let reply = KeyReadReply(partition: read.partition, token: read.token, status: status)
@@ -632,10 +632,10 @@ package final class Broker: PeerMessageRouter {
         case .request(let request): receive(request)
         case .hub(let message): hub.receive(message)
         case .fromRedis(let message): hub.receiveFromRedis(message)
-        case .keyUnit(let hub, let token, let partition, let unit, let deadline):
-            context.relays[keys: partition]?.execute(unit, hub: hub, token: token, deadline: deadline)
-        case .keyRead(let hub, let token, let partition, let unit):
-            readKeys(partition, unit, hub: hub, token: token)
+        case .keyBatch(let hub, let token, let partition, let batch, let deadline):
+            context.relays[keys: partition]?.execute(batch, hub: hub, token: token, deadline: deadline)
+        case .keyRead(let hub, let token, let partition, let batch):
+            readKeys(partition, batch, hub: hub, token: token)
         case .cancelWait(let partition, let ticket): context.relays[keys: partition]?.cancel(ticket: ticket)
         case .trackKeys(let hub, let partition, let isOn): context.relays[keys: partition]?.track(hub: hub, isOn)
         case .mirrorKeys(let shard, let partition, let isOn): context.relays[keys: partition]?.mirror(at: shard, isOn)

@@ -109,7 +109,7 @@ package struct BrokerSettings: Sendable {
     package var settleIn = Interval.seconds(3)
     /// How long a new cluster may take to agree on its feature level. After that, new logs start with their owners'
     /// clocks.
-    package var formationPatience = Interval.zero
+    package var formationTimeout = Interval.zero
     /// How often loads are measured and reported.
     package var loadInterval = Interval.seconds(1)
     package var loadRule = LoadRule()
@@ -123,7 +123,7 @@ package struct BrokerSettings: Sendable {
     package var doubt = LogDoubt.none
     /// After a loss of power that the sync policy allows, a replica trusts its log again if no other has more to offer
     /// for this long.
-    package var doubtPatience = Interval.seconds(10)
+    package var doubtTimeout = Interval.seconds(10)
     /// A node that starts does not elect leaders without the others for this long. They may have more than it has, for
     /// example after a restore from images.
     package var meetingTime = Interval.zero

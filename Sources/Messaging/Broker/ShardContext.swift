@@ -62,8 +62,8 @@ final class ShardContext {
     private var lastRead: UInt64 = 0
 
     // Set when the broker is created.
-    var relays: RelayTable!
-    var replicas: ReplicaTable!
+    var relays: Relays!
+    var replicas: Replicas!
     /// Receives the messages that this node sends to itself.
     unowned var router: (any PeerMessageRouter)!
 
@@ -83,7 +83,7 @@ final class ShardContext {
         hub = Hub(settings: settings.hub, now: now)
         hub.backlog = Backlog(limit: Backlog.Amount(commands: settings.pendingPublishes, bytes: settings.pendingBytes))
         // A publish that is retried before the first tick needs its author, or its idempotency key is not found.
-        hub.hasFeatureLevel4 = settings.agreedFeatureLevel >= 4
+        hub.tracksAuthorsAndAttempts = settings.agreedFeatureLevel >= 4
         random = Xoshiro256(seed: settings.seed)
         busyNames = BusyNames(seed: ~settings.seed)
         // Older members do not understand such votes.

@@ -62,10 +62,10 @@ package enum RequestError: Error, Equatable, Sendable {
     /// The request asks for the history of a room that keeps none.
     case notStored
     /// Orders and tables need a cluster at feature level 3 that keeps its rooms itself. Nothing was done.
-    case noOrders
+    case operationsUnsupported
     /// The room is a table, and the message has no key.
     case keyed
-    /// A unit of commands on keys is longer than `KeyUnit.byteLimit`. Nothing was done.
+    /// A unit of commands on keys is longer than `KeyBatch.byteLimit`. Nothing was done.
     case tooLong
 
     package var isDefinite: Bool { self != .timeout }

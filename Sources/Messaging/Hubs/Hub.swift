@@ -34,10 +34,10 @@ package final class Hub {
     private static let pace = Interval.milliseconds(200)
     private static let unstored = PublishOutcome.appended(Position(epoch: 0, offset: 0))
 
-    /// Whoever answers the requests knows `RoomOrder`s and tables.
-    package var mayOrder = false
+    /// Whoever answers the requests knows `RoomOperation`s and tables.
+    package var supportsOperations = false
     /// Whoever answers the requests knows `Author`s and `CursorDetails`.
-    package var hasFeatureLevel4 = false
+    package var tracksAuthorsAndAttempts = false
 
     private(set) var now: Instant
     var table: SessionTable
@@ -70,7 +70,7 @@ package final class Hub {
     package var ownPublishes: [UInt64] = []
 
     /// Nil unless the rooms are still in Redis, or may be.
-    var detour: Detour?
+    var detour: TakeoverRoute?
     var detourWork = DetourWork()
 
     var classChanges: [ClassChange] = []
@@ -151,7 +151,7 @@ package final class Hub {
         case .patternPublications(let room, let publications):
             for publication in publications { directives.append(.patternMessage(room, publication)) }
         case .registered(let room, let head, let live, let former): register(room, head, live: live, former: former)
-        case .fetched(let token, let room, .success(let reply)) where takesOrders && !reply.publications.isEmpty:
+        case .fetched(let token, let room, .success(let reply)) where acceptsOperations && !reply.publications.isEmpty:
             // Later messages may overtake such a page, as they do on the links between nodes.
             budget.perform(.replies) { [unowned self] _ in
                 fetched(token, room, .success(reply))
@@ -180,7 +180,7 @@ package final class Hub {
         return lastToken
     }
 
-    func supported(_ author: Author) -> Author { hasFeatureLevel4 ? author : .unknown }
+    func supported(_ author: Author) -> Author { tracksAuthorsAndAttempts ? author : .unknown }
 
     func noteGap() { gapsAnnounced += 1 }
 
@@ -280,11 +280,11 @@ package final class Hub {
     // MARK: Orders
 
     /// Answered by `.published`.
-    package func order(_ token: RequestToken, _ order: RoomOrder) {
+    package func perform(_ token: RequestToken, _ operation: RoomOperation) {
         func refuse(_ error: RequestError) { directives.append(.published(token, .failure(error))) }
-        guard takesOrders else { return refuse(.noOrders) }
-        var order = order
-        switch order {
+        guard acceptsOperations else { return refuse(.operationsUnsupported) }
+        var operation = operation
+        switch operation {
         // The room may have been a stored one when the message was scheduled.
         case .cancel: break
         case .clear(let room), .clearTable(let room): guard stores(room) else { return refuse(.notStored) }
@@ -292,14 +292,14 @@ package final class Hub {
             guard stores(room) else { return refuse(.notStored) }
             message.body = Array(stamped(message.body[...], policy(for: room)))
             message.author = supported(message.author)
-            order = .schedule(room, message, delay: delay)
+            operation = .schedule(room, message, delay: delay)
         }
-        send(order.encoded(), to: order.room, token)
+        send(operation.encoded(), to: operation.room, token)
     }
 
     /// Asks for a page of the room's scheduled messages. Answered by `.channels`.
     package func scheduled(_ token: RequestToken, room: RoomName, after place: SchedulePlace, limit: Int) {
-        guard takesOrders else { return directives.append(.channels(token, .failure(.noOrders))) }
+        guard acceptsOperations else { return directives.append(.channels(token, .failure(.operationsUnsupported))) }
         channels(token, query: .scheduled(room.compacted(), after: place, limit: min(limit, SchedulePage.limitMax)))
     }
 
@@ -351,7 +351,7 @@ package final class Hub {
     }
 
     private func tableRefusal(_ room: RoomName) -> RequestError? {
-        takesOrders ? stores(room) ? nil : .notStored : .noOrders
+        acceptsOperations ? stores(room) ? nil : .notStored : .operationsUnsupported
     }
 
     /// Adds an event to the lifecycle room.
@@ -360,7 +360,7 @@ package final class Hub {
         ask(.lifecycle(partition, visit), partition)
     }
 
-    package var takesOrders: Bool { mayOrder && detour == nil }
+    package var acceptsOperations: Bool { supportsOperations && detour == nil }
 
     /// Sends a command to the log of the room's partition.
     private func send(_ command: [UInt8], to room: RoomName, _ token: RequestToken, isCounted: Bool = false) {

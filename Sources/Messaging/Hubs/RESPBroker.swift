@@ -19,13 +19,14 @@ package protocol RESPBroker: AnyObject {
 
     /// The number of key partitions. Slot `s` is in partition `s * keyPartitions / 16384`.
     var keyPartitions: Int { get }
-    /// Runs an encoded `KeyUnit`. Answered by `.keys`. A read-only unit (`commands` without writes, or `versions`) does
-    /// not go through the log. Units of one session that go through the log are executed in the order of these calls.
-    func execute(_ token: RequestToken, keyPartition: Int, unit: [UInt8], isReadOnly: Bool)
+    /// Runs an encoded `KeyBatch`. Answered by `.keys`. A read-only unit (`commands` without writes, or `versions`)
+    /// does not go through the log. Units of one session that go through the log are executed in the order of these
+    /// calls.
+    func execute(_ token: RequestToken, keyPartition: Int, batch: [UInt8], isReadOnly: Bool)
     /// Returns the outcome of a read-only unit if it is known at once. Nil means that the unit needs `execute`.
-    func read(keyPartition: Int, unit: [UInt8]) -> KeyOutcome?
+    func read(keyPartition: Int, batch: [UInt8]) -> KeyOutcome?
     /// The same for a unit that writes.
-    func write(keyPartition: Int, unit: [UInt8]) -> KeyOutcome?
+    func write(keyPartition: Int, batch: [UInt8]) -> KeyOutcome?
     /// True if a call has left work for the end of the turn.
     var hasWork: Bool { get }
     /// Returns a ticket for a unit whose last command may block. `.served(ticket:)` brings the reply to a blocked

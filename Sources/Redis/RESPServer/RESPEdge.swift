@@ -14,7 +14,7 @@ package final class RESPEdge: @unchecked Sendable {
     package let node: RESPNode
     let loop: any RESPLoop
     let broker: any RESPBroker
-    let table = ServerTable.all
+    let table = CommandRegistry.all
 
     package internal(set) var metrics = RESPMetrics()
     /// True while new clients are refused because the node drains.
@@ -148,7 +148,7 @@ package final class RESPEdge: @unchecked Sendable {
             shard: self,
             stream: stream,
             session: session,
-            face: Face(listener, of: self),
+            listenerRole: ListenerRole(listener, of: self),
             client: ClientFacts(id: id, address: address, defaultUser: users.defaultUser, now: now)
         )
         while sessions.count <= Int(session.slot) { sessions.append(nil) }
@@ -239,7 +239,7 @@ package final class RESPEdge: @unchecked Sendable {
 
     // MARK: CLIENT PAUSE
 
-    func isPaused(_ traits: ServerTable.Traits) -> Bool {
+    func isPaused(_ traits: CommandRegistry.Traits) -> Bool {
         guard let pause, pause.until > now, !traits.contains(.neverPaused) else { return false }
         return pause.isAll || traits.contains(.pausedAsWrite)
     }
@@ -336,7 +336,7 @@ package final class RESPEdge: @unchecked Sendable {
     func masterChanged(from old: RESPTopology.Node, to new: RESPTopology.Node) {
         readClocks()
         let text = "\(settings.masterName) \(old.host) \(old.port) \(new.host) \(new.port)"
-        for connection in orderedClients where connection.face.kind == .sentinel {
+        for connection in orderedClients where connection.listenerRole.kind == .sentinel {
             connection.deliverLocally(channel: Array("+switch-master".utf8), payload: Array(text.utf8))
         }
         finishInput()

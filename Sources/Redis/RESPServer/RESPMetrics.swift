@@ -57,8 +57,8 @@ package struct RESPMetrics: Sendable {
     package var publishes: UInt64 = 0
     /// Messages written to subscribers.
     package var deliveries: UInt64 = 0
-    package var units: UInt64 = 0
-    package var unitsReadOnly: UInt64 = 0
+    package var batches: UInt64 = 0
+    package var batchesReadOnly: UInt64 = 0
     /// Replies that have reached a limit for big keys.
     package var bigReplies: UInt64 = 0
     /// Connections that were closed because the outcome of a write is not known.
@@ -77,7 +77,7 @@ package struct RESPMetrics: Sendable {
     package var flushes: UInt64 = 0
     /// Commands in the last whole second.
     package var commandsPerSecond: UInt64 = 0
-    /// By the command's row in the `ServerTable`.
+    /// By the command's row in the `CommandRegistry`.
     package var commands: [CommandCount] = []
     /// Error replies by code.
     package var errors: [String: UInt64] = [:]
@@ -87,7 +87,7 @@ package struct RESPMetrics: Sendable {
     package var errorsTotal: UInt64 { errors.values.reduce(0, &+) }
 
     /// Names of the commands, in the order of `commands`.
-    package static var commandNames: [String] { ServerTable.all.commands.map(\.name) }
+    package static var commandNames: [String] { CommandRegistry.all.commands.map(\.name) }
 
     /// Counts a command that has run. `reply` begins with its reply.
     @inline(__always)
@@ -133,8 +133,8 @@ package struct RESPMetrics: Sendable {
         for use in commandsByUse.indices { commandsByUse[use] &+= other.commandsByUse[use] }
         publishes &+= other.publishes
         deliveries &+= other.deliveries
-        units &+= other.units
-        unitsReadOnly &+= other.unitsReadOnly
+        batches &+= other.batches
+        batchesReadOnly &+= other.batchesReadOnly
         bigReplies &+= other.bigReplies
         unknownOutcomes &+= other.unknownOutcomes
         slowNormal &+= other.slowNormal

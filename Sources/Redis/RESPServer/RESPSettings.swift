@@ -5,7 +5,7 @@ import RESP
 import Rooms
 
 /// The kind of Redis server that a listener plays.
-package enum RESPFace: UInt8, Sendable {
+package enum RESPListenerKind: UInt8, Sendable {
     /// One server with one keyspace. The node forwards commands on keys that it does not own.
     case standalone
     /// A node of Redis Cluster: 16384 slots, MOVED and CROSSSLOT.
@@ -19,15 +19,15 @@ package enum RESPFace: UInt8, Sendable {
 
 /// A port of the shim.
 package struct RESPListenerSettings: Sendable {
-    package var face: RESPFace
+    package var listenerRole: RESPListenerKind
     package var port: Int
     /// On the cluster face, answers commands on other nodes' keys too, instead of redirecting the client with MOVED.
     package var proxiesKeys: Bool
     /// The server address in `CLIENT LIST`.
     package var address: String
 
-    package init(face: RESPFace, port: Int, address: String = "127.0.0.1", proxiesKeys: Bool = false) {
-        self.face = face
+    package init(listenerRole: RESPListenerKind, port: Int, address: String = "127.0.0.1", proxiesKeys: Bool = false) {
+        self.listenerRole = listenerRole
         self.port = port
         self.address = address
         self.proxiesKeys = proxiesKeys
@@ -62,10 +62,10 @@ package struct RESPSettings: Sendable {
     package var replicaOutput = OutputLimit(hard: 256 << 20, soft: 64 << 20, seconds: 60)
     package var pubsubOutput = OutputLimit(hard: 32 << 20, soft: 8 << 20, seconds: 60)
     /// Commands and bytes of one unit for the keyspace.
-    package var unitCommands = 1024
-    package var unitBytes = 1 << 20
+    package var batchCommands = 1024
+    package var batchBytes = 1 << 20
     /// Units of one connection that may be in flight together. Further commands are gathered into larger units.
-    package var unitsUnderWay = 8
+    package var batchesInFlight = 8
     /// Publishes of one connection that may be in flight together.
     package var publishesUnderWay = 1024
     /// Bytes of units or publishes of one connection that may be in flight. After that, its input waits.

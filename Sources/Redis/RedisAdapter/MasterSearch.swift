@@ -12,7 +12,7 @@ final class MasterSearch {
     /// Connects to an address. With `verifiesRole`, only a master is accepted.
     private let dial: (Address, _ verifiesRole: Bool, @escaping Ready) -> Void
     /// The time limit for a former master's answer. The answer may avoid new epochs, but must not delay the failover.
-    private static let patience = Interval.milliseconds(500)
+    private static let timeout = Interval.milliseconds(500)
     private var questions: [(connection: RedisConnection, until: Instant)] = []
 
     init(dial: @escaping (Address, _ verifiesRole: Bool, @escaping Ready) -> Void) { self.dial = dial }
@@ -45,7 +45,7 @@ final class MasterSearch {
     func ask(_ address: Address, _ done: @escaping (ServerHistory?) -> Void) {
         dial(address, false) { [weak self] result in
             guard let self, case .success(let connection) = result else { return done(nil) }
-            questions.append((connection, MonotonicClock.now() + MasterSearch.patience))
+            questions.append((connection, MonotonicClock.now() + MasterSearch.timeout))
             connection.onClosed = { [weak self] _ in
                 self?.questions.removeAll { $0.connection === connection }
                 done(nil)

@@ -114,10 +114,10 @@ package final class RedisAdapter: @unchecked Sendable {
         switch directive {
         case .connect: connect()
         case .disconnect(let reason): disconnect(.closed(reason))
-        case .send(let key, let command, let patience):
+        case .send(let key, let command, let extraTimeout):
             guard let connection = dedicated[key] else { return }
             if key == .subscriber { return connection.subscribe(command) }
-            connection.send(command, patience: patience) { [unowned self] value in core.onReply(key, value) }
+            connection.send(command, extraTimeout: extraTimeout) { [unowned self] value in core.onReply(key, value) }
         case .pool(let id, let commands):
             pool.request(commands) { [weak self] result in
                 guard let self else { return }

@@ -237,9 +237,9 @@ final class RedisConnection: ByteStreamHandler {
     // MARK: Commands
 
     /// Queues a command. `reply` is called unless the connection ends first.
-    func send(_ command: RESPCommand, patience: Interval = .zero, reply: @escaping (RESPValue) -> Void) {
+    func send(_ command: RESPCommand, extraTimeout: Interval = .zero, reply: @escaping (RESPValue) -> Void) {
         guard failure == nil else { return }
-        pending.append(Pending(deadline: MonotonicClock.now() + timeout + patience, reply: reply))
+        pending.append(Pending(deadline: MonotonicClock.now() + timeout + extraTimeout, reply: reply))
         write(command)
     }
 

@@ -80,7 +80,7 @@ extension Backplane {
         if settings.waitReplicas > 0 {
             writerReplies.append(.append(append))
             hasUnwaitedAppends = true
-            outbox.append(.send(.writer, RESPCommand(arguments), patience: .zero))
+            outbox.append(.send(.writer, RESPCommand(arguments), extraTimeout: .zero))
         } else {
             publish(.append(append), RESPCommand(arguments))
         }
@@ -235,7 +235,7 @@ extension Backplane {
                     RESPArgument(settings.waitReplicas),
                     RESPArgument(settings.waitTimeout.milliseconds)
                 ),
-                patience: settings.waitTimeout
+                extraTimeout: settings.waitTimeout
             )
         )
     }

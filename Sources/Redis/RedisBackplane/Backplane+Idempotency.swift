@@ -13,7 +13,7 @@ extension Backplane {
     private static let reservation = Interval.milliseconds(500)
 
     /// The time after which the append of whoever has a reservation must be in the stream.
-    private var reservationPatience: Interval {
+    private var reservationTimeout: Interval {
         .seconds(1) + (settings.waitReplicas > 0 ? settings.waitTimeout : .zero)
     }
 
@@ -65,7 +65,7 @@ extension Backplane {
         pool(
             .search(append),
             [
-                RESPCommand("SET", claim, "-", "NX", "PX", RESPArgument(reservationPatience.milliseconds)),
+                RESPCommand("SET", claim, "-", "NX", "PX", RESPArgument(reservationTimeout.milliseconds)),
                 RESPCommand("XREVRANGE", RESPArgument(room.key), "+", "-", "COUNT", "512"),
                 RESPCommand("PTTL", RESPArgument(names.message(append.key, in: room.name))),
             ]
@@ -87,7 +87,7 @@ extension Backplane {
         let left = values[2].number ?? 0
         let age = Int64(settings.idempotencyWindow.milliseconds) - left
         // With a short window, the key expires before it is old enough.
-        let isAbandoned = left <= 0 || age >= Int64(reservationPatience.milliseconds)
+        let isAbandoned = left <= 0 || age >= Int64(reservationTimeout.milliseconds)
         guard values[0] != .null, isAbandoned else { return room.isSearchDue = true }
         room.appends[0].reservedUntil = now + Backplane.reservation
         room.endCheck()

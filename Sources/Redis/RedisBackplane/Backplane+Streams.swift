@@ -226,7 +226,7 @@ extension Backplane {
             "XREAD", "COUNT", RESPArgument(settings.readCount), "BLOCK", RESPArgument(settings.readBlock.milliseconds),
             "STREAMS",
         ]
-        outbox.append(.send(.reader(index), RESPCommand(head + keys + ids), patience: settings.readBlock))
+        outbox.append(.send(.reader(index), RESPCommand(head + keys + ids), extraTimeout: settings.readBlock))
     }
 
     /// Interrupts an XREAD. If the server has not received the XREAD yet, this has no effect, and `tickStreams` repeats

@@ -171,7 +171,7 @@ package final class Backplane {
 
     func publish(_ purpose: PublisherPurpose, _ command: RESPCommand) {
         publisherReplies.append(purpose)
-        outbox.append(.send(.publisher, command, patience: .zero))
+        outbox.append(.send(.publisher, command, extraTimeout: .zero))
     }
 
     // MARK: Time
@@ -228,7 +228,7 @@ package final class Backplane {
         for (index, client) in clients.enumerated() where index < readers.count { readers[index].client = client }
         link.connected()
         restoringSince = now
-        for command in table.restore() { outbox.append(.send(.subscriber, command, patience: .zero)) }
+        for command in table.restore() { outbox.append(.send(.subscriber, command, extraTimeout: .zero)) }
         askHistory()
     }
 
@@ -317,7 +317,7 @@ package final class Backplane {
         if !hearsAll {
             let channel = names.channel(of: owned)
             if let command = table.want(.channel, channel), link.phase == .restoring || isUp {
-                outbox.append(.send(.subscriber, command, patience: .zero))
+                outbox.append(.send(.subscriber, command, extraTimeout: .zero))
             }
             if isUp, !table.isAcknowledged(.channel, channel) {
                 awaited[channel, default: []].append((hub, owned))
@@ -339,7 +339,7 @@ package final class Backplane {
         let channel = names.channel(of: room)
         awaited[channel] = nil
         if let command = table.drop(.channel, channel), link.phase == .restoring || isUp {
-            outbox.append(.send(.subscriber, command, patience: .zero))
+            outbox.append(.send(.subscriber, command, extraTimeout: .zero))
         }
     }
 
@@ -417,7 +417,7 @@ package final class Backplane {
         let channels = interest.keys.map { names.channel(of: $0) }.sorted { $0.lexicographicallyPrecedes($1) }
         for channel in channels {
             guard let command = table.want(.channel, channel) else { continue }
-            outbox.append(.send(.subscriber, command, patience: .zero))
+            outbox.append(.send(.subscriber, command, extraTimeout: .zero))
         }
         restoredIfComplete()
     }

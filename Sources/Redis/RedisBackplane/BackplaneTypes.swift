@@ -60,9 +60,9 @@ package enum BackplaneDirective: Sendable {
     case connect
     /// Close them, then call `onLinkLost`.
     case disconnect(String)
-    /// Send a command on a dedicated connection. The replies arrive in order through `onReply`. `patience` is added to
-    /// the usual timeout.
-    case send(BackplaneConnection, RESPCommand, patience: Interval)
+    /// Send a command on a dedicated connection. The replies arrive in order through `onReply`. `extraTimeout` is added
+    /// to the usual timeout.
+    case send(BackplaneConnection, RESPCommand, extraTimeout: Interval)
     /// Send commands on any connection of the pool. `onPoolReply` gets one value per command.
     case pool(UInt64, [RESPCommand])
     /// Like `pool`, but `onTransaction` returns further commands for the same connection, and `onPoolReply` gets their

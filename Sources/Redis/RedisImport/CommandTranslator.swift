@@ -61,7 +61,7 @@ package struct CommandTranslator {
             let range = name == "LPOP" ? (count, -1) : (0, -1 - count)
             words = [Array("LTRIM".utf8), words[1], Decimal.bytes(of: range.0), Decimal.bytes(of: range.1)]
         // The mark of the import is in one of the databases that change places, and is written again afterwards.
-        case "SWAPDB": return .apply([[Array("DEL".utf8), ImportMark.key], words])
+        case "SWAPDB": return .apply([[Array("DEL".utf8), ImportProgress.key], words])
         // The keys may belong to different key partitions.
         case "MSET" where words.count > 3:
             return .apply(

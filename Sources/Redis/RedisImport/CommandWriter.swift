@@ -5,8 +5,8 @@ import RESP
 /// carries them out is lost.
 ///
 /// Commands travel in transactions, one at a time, whose last command writes how far the source has been taken
-/// (`ImportMark`). After a loss, that key says whether the transaction has taken effect. If the keys of a transaction
-/// belong to several key partitions, or a node does not know one of the commands, they travel one by one.
+/// (`ImportProgress`). After a loss, that key says whether the transaction has taken effect. If the keys of a
+/// transaction belong to several key partitions, or a node does not know one of the commands, they travel one by one.
 package struct CommandWriter {
     package enum Label: Sendable {
         case preparation
@@ -35,7 +35,7 @@ package struct CommandWriter {
     package private(set) var refusals = Refusals()
     /// Commands that the nodes do not know.
     package private(set) var unknown: Set<String> = []
-    package var mark: ImportMark
+    package var mark: ImportProgress
     private var steps: Deque<Step> = []
     private var open = Step()
     private var gathered = 0
@@ -46,7 +46,7 @@ package struct CommandWriter {
     private var isSpread = false
     private var mustSendAgain = false
 
-    package init(mark: ImportMark) {
+    package init(mark: ImportProgress) {
         self.mark = mark
         applied = mark.position
     }
@@ -209,7 +209,7 @@ package struct CommandWriter {
     }
 
     /// Continues over a new connection. `found` is what the key of the import says now.
-    package mutating func reconnect(found: ImportMark?) throws(TargetFailure) {
+    package mutating func reconnect(found: ImportProgress?) throws(TargetFailure) {
         session = TargetSession()
         guard let batch = sent else { return }
         guard batch.position != nil, let found else { throw .interrupted("the connection to the node was lost") }

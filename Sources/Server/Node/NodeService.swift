@@ -35,7 +35,7 @@ package enum NodeService {
             tokens: try ClientTokens(configuration, live),
             certificates: try ClientCertificates(configuration, live),
             meshCertificates: try MeshCertificates(configuration),
-            quota: ConnectionPlaces(configuration),
+            quota: ConnectionCounts(configuration),
             publishQuota: UserRates(configuration),
             addressQuota: AddressRates(configuration),
             clusterQuotas: ClusterQuotas(configuration),
@@ -65,7 +65,7 @@ package enum NodeService {
             setup.configuration.mode == .redis
             ? try await startRedisMode(setup, &parts) : try await startCluster(setup, &parts)
         try await setup.tokens?.fetchFirst(setup.live, backplane.edges.first?.shard, setup.logger)
-        let doors = try await NodeDoors.open(setup, backplane)
+        let doors = try await ClientListeners.open(setup, backplane)
         parts.add(.doors) { await doors.stop() }
         let admin = try await NodeAdmin.start(setup, backplane, doors.drain)
         parts.add(.admin) { await admin.stop() }
@@ -91,7 +91,7 @@ package enum NodeService {
     private static func metadata(
         _ setup: NodeSetup,
         _ backplane: NodeBackplane,
-        _ doors: NodeDoors
+        _ doors: ClientListeners
     ) -> Logger.Metadata {
         var metadata: Logger.Metadata = [
             "node": "\(setup.own.id)", "mode": "\(setup.configuration.mode.rawValue)",

@@ -21,7 +21,7 @@ struct NodeSetup: Sendable {
     /// Nil if links between nodes do not use TLS.
     let meshCertificates: MeshCertificates?
     /// Nil if clients may have any number of connections.
-    let quota: ConnectionPlaces?
+    let quota: ConnectionCounts?
     /// Nil if users may publish as much as they like.
     let publishQuota: UserRates?
     /// Nil if addresses have no rate limits.

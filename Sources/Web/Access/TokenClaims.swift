@@ -76,7 +76,7 @@ package struct TokenRefusal: Error, Equatable, Sendable {
         /// Another token from the same backend, if that still knows the user.
         case newToken
         /// The same token, a little later.
-        case patience
+        case timeout
     }
 
     package let reason: Reason

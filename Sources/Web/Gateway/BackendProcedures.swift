@@ -12,7 +12,7 @@ import WebSocket
 /// Source: https://centrifugal.dev/docs/server/proxy#client-rpc-proxy
 package final class BackendProcedures: RemoteProcedures {
     /// SDKs give up after 5 s.
-    private static let patience = Interval.seconds(4)
+    private static let timeout = Interval.seconds(4)
 
     private let client: HTTPClient
     private let headers: [(name: String, value: String)]
@@ -27,7 +27,7 @@ package final class BackendProcedures: RemoteProcedures {
         var question = BackendQuestion(client: call.client, call.format, data: call.data)
         question.add("user", call.user[...], evenIfEmpty: true)
         question.add("method", call.method)
-        client.send("POST", headers: headers, body: question.body, timeout: BackendProcedures.patience) { result in
+        client.send("POST", headers: headers, body: question.body, timeout: BackendProcedures.timeout) { result in
             do throws(ConnectRefusal) {
                 done(.success(try BackendAnswer.readCall(try BackendAnswer.body(of: result, at: .rpc))))
             } catch {

@@ -30,7 +30,7 @@ package final class ClientEdge {
     /// The other nodes with room, as far as this node knows.
     package var redirectTargets = RedirectTargets()
     /// Asked about clients without a token. Nil: nobody is.
-    package var authority: (any ClientAuthority)?
+    package var authority: (any ClientAuthorizer)?
     /// The backends that answer `rpc` commands, by their routing keys. That of the empty key answers all others.
     package var procedures: [ArraySlice<UInt8>: any RemoteProcedures] = [:]
     /// Nil in Redis mode, whose nodes do not know each other.
@@ -72,7 +72,7 @@ package final class ClientEdge {
 
     // Outbound.
     var delivery: Delivery<OutboundFrame>
-    var rooms = RoomTable()
+    var rooms = EdgeRooms()
     /// Shared by all connections, since no message refers to an earlier one. Nil if no namespace uses compression.
     let deflater: MessageDeflater?
     let inflater: MessageInflater?

@@ -25,7 +25,7 @@ package protocol EdgeBroker: AnyObject {
         author: Author
     )
     /// Answered by `.published`.
-    func order(_ token: RequestToken, _ order: RoomOrder)
+    func perform(_ token: RequestToken, _ operation: RoomOperation)
     /// Answered by `.channels`.
     func scheduled(_ token: RequestToken, room: RoomName, after place: SchedulePlace, limit: Int)
     /// Sets or removes a key of a room's table. Answered by `.published`.

@@ -93,7 +93,7 @@ package struct GatewayConfiguration: Sendable {
     /// The keyed rooms that only nodes write to: the lifecycle room, and mirrors of keys.
     package var ownRooms: Set<RoomName> = []
     /// The keyed rooms with the dead letters of webhooks. Backends may remove keys there.
-    package var letterRooms: Set<RoomName> = []
+    package var deadLetterRooms: Set<RoomName> = []
     /// Whether clients without a token may connect.
     package var allowsAnonymous = true
     /// Clients may only do what a namespace or their token grants, and never choose the name in their messages.
@@ -105,10 +105,10 @@ package struct GatewayConfiguration: Sendable {
     package var trustedProxies: [IPNetwork] = []
     /// Trusted proxies begin each connection with a `ProxyHeader`.
     package var takesProxyHeaders = false
-    /// The edge has a `ClientAuthority`.
-    package var hasAuthority = false
+    /// The edge has a `ClientAuthorizer`.
+    package var hasAuthorizer = false
     /// True if somebody says who clients are. Otherwise they are whom they say they are.
-    package var knowsUsers: Bool { tokens != nil || !userHeader.isEmpty || hasAuthority }
+    package var knowsUsers: Bool { tokens != nil || !userHeader.isEmpty || hasAuthorizer }
     /// WebSockets are only accepted if their request has a valid token.
     package var needsTokenAtUpgrade = false
     /// The cookie in which a request may have its token. Empty: none.

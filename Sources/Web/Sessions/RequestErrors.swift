@@ -47,7 +47,7 @@ extension RequestError {
         case .refused(let outcome): outcome.clientError
         case .notStored: ClientError(code: 108, message: "the room keeps no history")
         case .keyed: ClientError(code: 107, message: "the room is keyed: use map_publish, or a map subscription")
-        case .noOrders:
+        case .operationsUnsupported:
             ClientError(
                 code: 108,
                 message: "this needs cluster or standalone mode at feature level 3: finish the takeover from Redis if "

@@ -42,7 +42,7 @@ package final class TokenKeys: TokenVerifier {
     /// Clocks of servers differ a little, and a token may be used as soon as it is made.
     private static let leeway: Timestamp = 60_000
     /// How long a new key may take to appear at an address after the first token that it has signed.
-    private static let patience: Timestamp = 60_000
+    private static let timeout: Timestamp = 60_000
     /// The most keys that are tried for a token that names none.
     private static let triesMax = 8
 
@@ -104,7 +104,7 @@ package final class TokenKeys: TokenVerifier {
             missing.since[name] = time
             return time
         }
-        return TokenRefusal(reason, text, remedy: time < since + TokenKeys.patience ? .patience : .newToken)
+        return TokenRefusal(reason, text, remedy: time < since + TokenKeys.timeout ? .timeout : .newToken)
     }
 
     package func verify(_ token: ArraySlice<UInt8>, at time: Timestamp) throws(TokenRefusal) -> TokenClaims {

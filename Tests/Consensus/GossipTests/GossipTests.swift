@@ -76,7 +76,7 @@ import Testing
     func silentSeeds() async throws {
         let ports = freePorts(3)
         var settings = GossipSettings()
-        settings.seedPatience = .milliseconds(100)
+        settings.seedTimeout = .milliseconds(100)
         settings.reseedInterval = .milliseconds(200)
         let a = try TestGossip("a", port: ports[0], settings: settings)
         let b = try TestGossip("b", port: ports[1], settings: settings)

@@ -255,7 +255,7 @@ struct RandomMessages {
                     partition: partition(),
                     token: number(),
                     relay: RelayID(rawValue: random.next()),
-                    unit: slice(200)
+                    batch: slice(200)
                 )
             )
         case 17:

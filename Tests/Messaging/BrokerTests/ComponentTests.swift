@@ -174,7 +174,7 @@ import Testing
 
     /// A partition with a message in `short:a`, which expires after 500 ms, and one in `a`, which stays.
     private func state() throws -> PartitionState {
-        var batch = CommandBatchWriter(timestamp: 1000)
+        var batch = RoomEntryWriter(timestamp: 1000)
         batch.configure(settings.hub.namespaces, epochSeed: 1)
         batch.adopt(format: PartitionState.newestFormat)
         for (row, room) in ["short:a", "a"].enumerated() {
@@ -224,7 +224,7 @@ import Testing
     @Test("an interrupted sweep of the log is made up for, and a whole one is not repeated without need")
     func interruptedSweep() throws {
         var state = try state()
-        var batch = CommandBatchWriter(timestamp: 100_000)
+        var batch = RoomEntryWriter(timestamp: 100_000)
         batch.housekeeping()
         var effects: [PartitionState.Effect] = []
         try state.apply(index: 2, data: batch.bytes, into: &effects)

@@ -527,9 +527,9 @@ final class MiniClient {
     }
 
     @discardableResult
-    func order(_ order: RoomOrder) -> UInt64 {
+    func perform(_ operation: RoomOperation) -> UInt64 {
         let token = token()
-        cluster.broker(number).hub.order(token, order)
+        cluster.broker(number).hub.perform(token, operation)
         return token.command
     }
 
@@ -542,21 +542,21 @@ final class MiniClient {
     func execute(_ line: String, isReadOnly: Bool = false, waits: Bool = false) -> UInt64 {
         let token = token()
         let broker = cluster.broker(number)
-        var unit = KeyUnit(kind: .commands)
-        unit.items = [.command(database: 0, arguments: line.split(separator: " ").map { Array($0.utf8) })]
+        var batch = KeyBatch(kind: .commands)
+        batch.items = [.command(database: 0, arguments: line.split(separator: " ").map { Array($0.utf8) })]
         if waits {
-            unit.ticket = broker.nextTicket()
-            tickets.insert(unit.ticket)
+            batch.ticket = broker.nextTicket()
+            tickets.insert(batch.ticket)
         }
-        broker.execute(token, keyPartition: 0, unit: unit.encoded(), isReadOnly: isReadOnly)
+        broker.execute(token, keyPartition: 0, batch: batch.encoded(), isReadOnly: isReadOnly)
         return token.command
     }
 
     /// Asks the keys' owner to hand them over.
     func handOver() -> UInt64 {
         let token = token()
-        let unit = KeyUnit(kind: .handOver).encoded()
-        cluster.broker(number).execute(token, keyPartition: 0, unit: unit, isReadOnly: true)
+        let batch = KeyBatch(kind: .handOver).encoded()
+        cluster.broker(number).execute(token, keyPartition: 0, batch: batch, isReadOnly: true)
         return token.command
     }
 

@@ -58,11 +58,11 @@ extension Partition {
     ) throws -> PublishOutcome? {
         var message = ScheduledMessage(id: [1], due: 0, idempotencyKey: Array(key.utf8), body: [1])
         message.author = author
-        return try send(RoomOrder.schedule(RoomName(room), message, delay: delay).encoded())
+        return try send(RoomOperation.schedule(RoomName(room), message, delay: delay).encoded())
     }
 
     fileprivate mutating func cancel(in room: String = "a") throws {
-        #expect(try send(RoomOrder.cancel(RoomName(room), id: [1]).encoded()) == .removed(1))
+        #expect(try send(RoomOperation.cancel(RoomName(room), id: [1]).encoded()) == .removed(1))
     }
 
     fileprivate var due: Timestamp? {

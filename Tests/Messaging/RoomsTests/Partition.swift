@@ -15,8 +15,8 @@ struct Partition {
         try entry { $0.configure(NamespaceTable(namespaces, limits: limits), epochSeed: 99) }
     }
 
-    mutating func entry(_ fill: (inout CommandBatchWriter) -> Void) throws {
-        var batch = CommandBatchWriter(timestamp: now)
+    mutating func entry(_ fill: (inout RoomEntryWriter) -> Void) throws {
+        var batch = RoomEntryWriter(timestamp: now)
         fill(&batch)
         let index = LogIndex(log.count + 1)
         log.append(Entry(term: 1, index: index, data: batch.bytes))

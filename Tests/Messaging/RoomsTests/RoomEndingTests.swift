@@ -124,8 +124,8 @@ private func newPartition(
         var effects: [PartitionState.Effect] = []
         var index: LogIndex = 0
         var now: Timestamp = 1_700_000_000_000
-        func entry(_ fill: (inout CommandBatchWriter) -> Void) throws {
-            var batch = CommandBatchWriter(timestamp: now)
+        func entry(_ fill: (inout RoomEntryWriter) -> Void) throws {
+            var batch = RoomEntryWriter(timestamp: now)
             fill(&batch)
             index += 1
             effects.removeAll(keepingCapacity: true)

@@ -45,9 +45,9 @@ import Testing
     func badCalls() {
         let room = RoomName("a")
         let calls: [RestoreCall] = [
-            .publish([PublishCommand(room: room, body: [0xff])]), .order([.clear(room)]),
+            .publish([PublishCommand(room: room, body: [0xff])]), .operation([.clear(room)]),
             .publish([PublishCommand(room: room, body: [1], terms: TableTerms())]),
-            .order([.schedule(room, ScheduledMessage(id: [1], due: 1, body: []), delay: 0)]),
+            .operation([.schedule(room, ScheduledMessage(id: [1], due: 1, body: []), delay: 0)]),
         ]
         for call in calls { #expect(throws: DecodeError.self) { try RestoreCall(decoding: call.encoded()) } }
     }

@@ -4,9 +4,9 @@ import Testing
 
 extension Partition {
     @discardableResult
-    fileprivate mutating func order(_ order: RoomOrder, relay: UInt64? = nil) throws -> PublishOutcome? {
+    fileprivate mutating func perform(_ operation: RoomOperation, relay: UInt64? = nil) throws -> PublishOutcome? {
         let relay = RelayID(rawValue: relay ?? 1000 + UInt64(log.count))
-        try entry { $0.publish(relay: relay, sequence: 1, acknowledgedBelow: 0, command: order.encoded()[...]) }
+        try entry { $0.publish(relay: relay, sequence: 1, acknowledgedBelow: 0, command: operation.encoded()[...]) }
         guard case .published(_, _, _, let outcome, _) = effects.last else { return nil }
         return outcome
     }
@@ -22,7 +22,7 @@ extension Partition {
     ) throws -> PublishOutcome? {
         let body = MessageBody(payload: Array((text ?? id).utf8)[...]).encoded()
         let message = ScheduledMessage(id: Array(id.utf8), due: 0, idempotencyKey: Array(key.utf8), body: body)
-        return try order(.schedule(RoomName(room), message, delay: delay))
+        return try perform(.schedule(RoomName(room), message, delay: delay))
     }
 
     /// What an owner would propose at this moment.
@@ -56,7 +56,7 @@ extension Partition {
     }
 
     @Test("messages are published at their time and not before, those of one moment in the order of their scheduling")
-    func order() throws {
+    func operation() throws {
         var partition = try make()
         #expect(try partition.schedule("late", after: 200) == .scheduled(partition.now + 200))
         let names = (0..<40).map { "m\($0)" }
@@ -74,13 +74,13 @@ extension Partition {
         var partition = try make()
         for id in ["cancelled", "replaced", "kept"] { try partition.schedule(id, after: 0) }
         let releases = partition.takeReleases()
-        #expect(try partition.order(.cancel(room, id: Array("cancelled".utf8))) == .removed(1))
+        #expect(try partition.perform(.cancel(room, id: Array("cancelled".utf8))) == .removed(1))
         try partition.schedule("replaced", after: 50, text: "moved")
         try partition.publish("a", ["first"])
         try partition.write(releases + releases)
         try partition.pass(50)
         #expect(try partition.texts() == ["first", "kept", "moved"])
-        #expect(try partition.order(.cancel(room, id: Array("kept".utf8))) == .removed(0))
+        #expect(try partition.perform(.cancel(room, id: Array("kept".utf8))) == .removed(0))
         try partition.sweep()
         #expect(try partition.texts() == ["first", "kept", "moved"])
     }
@@ -89,9 +89,9 @@ extension Partition {
     func repeats() throws {
         var partition = try make()
         try partition.schedule("x", after: 10)
-        let cancel = RoomOrder.cancel(room, id: Array("x".utf8))
+        let cancel = RoomOperation.cancel(room, id: Array("x".utf8))
         #expect(
-            try [partition.order(cancel, relay: 5), partition.order(cancel, relay: 5)] == [.removed(1), .removed(1)]
+            try [partition.perform(cancel, relay: 5), partition.perform(cancel, relay: 5)] == [.removed(1), .removed(1)]
         )
         for id in ["y", "twin"] { try partition.schedule(id, after: 10, key: "once") }
         try partition.pass(10)
@@ -105,7 +105,7 @@ extension Partition {
         var partition = try make()
         let unused = partition.state.encodeSnapshot()
         for id in ["gone", "b", "c"] { try partition.schedule(id, after: 5) }
-        try partition.order(.cancel(room, id: Array("gone".utf8)))
+        try partition.perform(.cancel(room, id: Array("gone".utf8)))
         try partition.schedule("d", after: 5)
         partition.now += 5
         let before = partition.state.digest
@@ -126,7 +126,7 @@ extension Partition {
         try partition.schedule("x", after: 0)
         try partition.pass(0)
         #expect(partition.state.scheduledCount == 1)
-        try partition.order(.clear(RoomName("other")))
+        try partition.perform(.clear(RoomName("other")))
         #expect(try partition.end(["other"]) == 1)
         try partition.pass(1000)
         #expect(try partition.texts() == ["x"])
@@ -139,7 +139,7 @@ extension Partition {
         for id in ["1", "2", "3"] { try partition.schedule(id, after: 1, text: large) }
         #expect(try partition.schedule("4", after: 1, text: large) == .scheduleFull)
         #expect(try partition.schedule("3", after: 2, text: large) == .scheduled(partition.now + 2))
-        try partition.order(.cancel(room, id: Array("1".utf8)))
+        try partition.perform(.cancel(room, id: Array("1".utf8)))
         #expect(try partition.schedule("4", after: 1, text: large) == .scheduled(partition.now + 1))
     }
 
@@ -168,11 +168,11 @@ extension Partition {
         let (epoch, before) = (partition.head("a").epoch, partition.state)
         var sweep = try #require(LogSweep(before, at: partition.now))
         for entry in partition.log where entry.index >= sweep.index { try sweep.consume(entry, before) }
-        #expect(try partition.order(.clear(room)) == .removed(3))
+        #expect(try partition.perform(.clear(room)) == .removed(3))
         #expect(partition.state.retainedBytes == 0 && partition.state.logFloor > partition.state.applied)
         try partition.publish("a", ["4"])
         try partition.entry { sweep.write(into: &$0, before) }
         #expect(try partition.texts() == ["4"] && partition.head("a") == RoomHead(epoch: epoch, first: 4, next: 5))
-        #expect(try partition.order(.clear(RoomName("unknown"))) == .removed(0) && partition.state.roomCount == 1)
+        #expect(try partition.perform(.clear(RoomName("unknown"))) == .removed(0) && partition.state.roomCount == 1)
     }
 }

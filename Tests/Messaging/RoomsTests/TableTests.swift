@@ -189,7 +189,7 @@ extension Partition {
         let terms = TableTerms(keysMax: 2)
         let outcomes = try [("a", "1"), ("b", "1"), ("c", "1"), ("a", "2")].map { try partition.set($0, $1, terms) }
         #expect(outcomes.map { $0 == .tableFull } == [false, false, true, false])
-        #expect(try partition.send(RoomOrder.clearTable(RoomName("t")).encoded()) == .removed(2))
+        #expect(try partition.send(RoomOperation.clearTable(RoomName("t")).encoded()) == .removed(2))
         #expect(try partition.rows() == [] && partition.keyCount == 0)
         try partition.set("b", "3", terms)
         try partition.expireKeys()

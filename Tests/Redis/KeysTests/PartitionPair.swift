@@ -26,17 +26,17 @@ struct PartitionPair {
 
     /// An entry, applied by both; what the owner has to tell of it.
     @discardableResult
-    mutating func log(_ add: (inout KeyBatchWriter) -> Void) -> [KeyPartition.Effect] {
+    mutating func log(_ add: (inout KeyEntryWriter) -> Void) -> [KeyPartition.Effect] {
         index += 1
-        var batch = KeyBatchWriter(timestamp: time, chance: random.next())
+        var writer = KeyEntryWriter(timestamp: time, chance: random.next())
         let uses = owner.takeUses()
-        if !uses.isEmpty { batch.uses(uses) }
-        add(&batch)
+        if !uses.isEmpty { writer.uses(uses) }
+        add(&writer)
         var effects: [KeyPartition.Effect] = []
         var others: [KeyPartition.Effect] = []
         do {
-            try owner.apply(index: index, data: batch.bytes, into: &effects)
-            try other.apply(index: index, data: batch.bytes, into: &others)
+            try owner.apply(index: index, data: writer.bytes, into: &effects)
+            try other.apply(index: index, data: writer.bytes, into: &others)
         } catch {
             Issue.record("\(error)")
         }
@@ -49,18 +49,18 @@ struct PartitionPair {
     }
 
     /// A unit of one command, or of a transaction.
-    mutating func write(_ items: KeyUnit.Item..., ticket: UInt64 = 0) -> String {
-        var unit = KeyUnit(kind: .commands)
-        unit.items = items
-        unit.ticket = ticket
+    mutating func write(_ items: KeyBatch.Item..., ticket: UInt64 = 0) -> String {
+        var batch = KeyBatch(kind: .commands)
+        batch.items = items
+        batch.ticket = ticket
         let number = sequence
         sequence += 1
         let effects = log {
-            $0.unit(
+            $0.batch(
                 relay: PartitionPair.relay,
                 sequence: number,
                 acknowledgedBelow: number,
-                unit.encoded()[...]
+                batch.encoded()[...]
             )
         }
         for case .decided(_, number, let outcome) in effects {
@@ -79,9 +79,9 @@ struct PartitionPair {
 
     /// At the owner, beside the log.
     mutating func read(_ line: String) -> String {
-        var unit = KeyUnit(kind: .commands)
-        unit.items = [.command(database: 0, arguments: KeyspaceSession.split(line))]
-        let outcome = unit.encoded().withUnsafeBytes {
+        var batch = KeyBatch(kind: .commands)
+        batch.items = [.command(database: 0, arguments: KeyspaceSession.split(line))]
+        let outcome = batch.encoded().withUnsafeBytes {
             try? owner.read($0, from: PartitionPair.relay, now: time)
         }
         guard case .replied(let bytes) = outcome else { return "" }

@@ -112,13 +112,13 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
     // MARK: Keys
 
     @discardableResult
-    private func apply(_ partition: Int, _ write: (inout KeyBatchWriter) -> Void) -> KeyOutcome? {
-        var batch = KeyBatchWriter(timestamp: WallClock.now(), chance: chance.next())
-        write(&batch)
+    private func apply(_ partition: Int, _ write: (inout KeyEntryWriter) -> Void) -> KeyOutcome? {
+        var writer = KeyEntryWriter(timestamp: WallClock.now(), chance: chance.next())
+        write(&writer)
         index += 1
         var effects: [KeyPartition.Effect] = []
         do {
-            try partitions[partition].apply(index: index, data: batch.bytes, into: &effects)
+            try partitions[partition].apply(index: index, data: writer.bytes, into: &effects)
         } catch {
             preconditionFailure("a batch of our own: \(error)")
         }
@@ -139,19 +139,19 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
         return outcome
     }
 
-    private func applyUnit(_ partition: Int, _ unit: [UInt8]) -> KeyOutcome {
+    private func applyBatch(_ partition: Int, _ batch: [UInt8]) -> KeyOutcome {
         sequence[partition] += 1
         let number = sequence[partition]
-        return apply(partition) { $0.unit(relay: relay, sequence: number, acknowledgedBelow: number, unit[...]) }
+        return apply(partition) { $0.batch(relay: relay, sequence: number, acknowledgedBelow: number, batch[...]) }
             ?? .unknown
     }
 
-    package func execute(_ token: RequestToken, keyPartition: Int, unit: [UInt8], isReadOnly: Bool) {
+    package func execute(_ token: RequestToken, keyPartition: Int, batch: [UInt8], isReadOnly: Bool) {
         if let failure { return answer(.keys(token, .failure(failure))) }
         guard isReadOnly else {
             author = token
             let before = directives.count
-            let outcome = applyUnit(keyPartition, unit)
+            let outcome = applyBatch(keyPartition, batch)
             author = nil
             // The changes of the unit are reported before its result.
             var mark = before
@@ -164,32 +164,32 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
             }
             return
         }
-        switch unit.first {
-        case KeyUnit.Kind.replicas.rawValue:
+        switch batch.first {
+        case KeyBatch.Kind.replicas.rawValue:
             return answer(.keys(token, .success(.replied(Array(":\(replicas)\r\n".utf8)))))
-        case KeyUnit.Kind.handOver.rawValue:
+        case KeyBatch.Kind.handOver.rawValue:
             handedOver.append(keyPartition)
             return answer(.keys(token, .success(.replied(Array(":\(replicas > 0 ? 1 : 0)\r\n".utf8)))))
         default: break
         }
         let wall = WallClock.now()
-        let outcome = unit.withUnsafeBytes { try? partitions[keyPartition].read($0, from: relay, now: wall) }
+        let outcome = batch.withUnsafeBytes { try? partitions[keyPartition].read($0, from: relay, now: wall) }
         guard let outcome else { preconditionFailure("a unit of our own") }
         answer(.keys(token, .success(outcome)))
     }
 
     /// As the real one where this node alone has the keys, but for several partitions, so that both ways are tested.
-    package func read(keyPartition: Int, unit: [UInt8]) -> KeyOutcome? {
+    package func read(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
         guard keyPartitions == 1, failure == nil, !isHolding else { return nil }
-        return unit.withUnsafeBytes { try? partitions[keyPartition].read($0, from: relay, now: WallClock.now()) }
+        return batch.withUnsafeBytes { try? partitions[keyPartition].read($0, from: relay, now: WallClock.now()) }
     }
 
     /// The same for units that write.
-    package func write(keyPartition: Int, unit: [UInt8]) -> KeyOutcome? {
+    package func write(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
         guard keyPartitions == 1, failure == nil, !isHolding, directives.isEmpty, !partitions[0].gathersChanges else {
             return nil
         }
-        return applyUnit(keyPartition, unit)
+        return applyBatch(keyPartition, batch)
     }
 
     package var hasWork: Bool { !directives.isEmpty }
@@ -204,16 +204,16 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
     }
 
     package func cancel(ticket: UInt64, keyPartition: Int) {
-        var unit = KeyUnit(kind: .cancel)
-        unit.tickets = [ticket]
-        _ = applyUnit(keyPartition, unit.encoded())
+        var batch = KeyBatch(kind: .cancel)
+        batch.tickets = [ticket]
+        _ = applyBatch(keyPartition, batch.encoded())
     }
 
     package func unblock(_ token: RequestToken, ticket: UInt64, keyPartition: Int, error: [UInt8]) {
-        var unit = KeyUnit(kind: .unblock)
-        unit.tickets = [ticket]
-        unit.error = error
-        answer(.keys(token, .success(applyUnit(keyPartition, unit.encoded()))))
+        var batch = KeyBatch(kind: .unblock)
+        batch.tickets = [ticket]
+        batch.error = error
+        answer(.keys(token, .success(applyBatch(keyPartition, batch.encoded()))))
     }
 
     private func notify(_ notification: KeyNotification, _ partition: Int) {

@@ -25,7 +25,7 @@ package final class LocalRESPServer: Sendable {
 
     package var port: Int { listeners[0].port }
     /// By the order of the faces.
-    package func port(_ face: Int) -> Int { listeners[face].port }
+    package func port(_ listenerRole: Int) -> Int { listeners[listenerRole].port }
 
     /// Those of a server that saves nothing.
     package static func actions(started: Timestamp = 0) -> RESPActions {
@@ -42,7 +42,7 @@ package final class LocalRESPServer: Sendable {
     package static func start(
         settings: RESPSettings = RESPSettings(),
         keyPartitions: Int = 1,
-        faces: [RESPFace] = [.standalone],
+        faces: [RESPListenerKind] = [.standalone],
         ports: [Int]? = nil,
         proxiesKeys: Bool = false,
         shardCount: Int = 1,
@@ -70,11 +70,11 @@ package final class LocalRESPServer: Sendable {
             }.get()
         }
         var listeners: [Listener] = []
-        for (index, face) in faces.enumerated() {
+        for (index, listenerRole) in faces.enumerated() {
             var settings = ListenerSettings(host: "127.0.0.1", port: ports?[index] ?? 0)
             settings.mode = .single
             let listener = RESPListenerSettings(
-                face: face,
+                listenerRole: listenerRole,
                 port: ports?[index] ?? 0,
                 proxiesKeys: proxiesKeys
             )

@@ -15,12 +15,12 @@ struct CommandTests {
     @Test(
         "COMMAND and ACL CAT answer as recorded, on every face",
         arguments: [
-            (RESPFace.standalone, 13_884_066_279_349_852_043 as UInt64), (.cluster, 13_884_066_279_349_852_043),
+            (RESPListenerKind.standalone, 13_884_066_279_349_852_043 as UInt64), (.cluster, 13_884_066_279_349_852_043),
             (.replica, 13_884_066_279_349_852_043), (.sentinel, 12_870_824_184_034_835_090),
         ]
     )
-    func answers(_ face: RESPFace, _ digest: UInt64) async throws {
-        let server = try await LocalRESPServer.start(faces: [face])
+    func answers(_ listenerRole: RESPListenerKind, _ digest: UInt64) async throws {
+        let server = try await LocalRESPServer.start(faces: [listenerRole])
         let client = try RESPClient(server)
         let questions = ["COMMAND", "COMMAND DOCS", "COMMAND LIST"] + CommandTests.categories.map { "ACL CAT \($0)" }
         // FNV-1a.

@@ -140,10 +140,10 @@ struct ComparisonTests {
             func key() -> String { "g\(below(3))" }
             var scores = (all: 0, same: 0)
             func member() -> String { "m\(below(400))" }
-            func unit() -> String { ["m", "KM", "ft", "mi"][below(4)] }
+            func batch() -> String { ["m", "KM", "ft", "mi"][below(4)] }
             func length() -> String { String(number(0...1) * [10, 1000, 100_000, 30_000_000][below(4)]) }
             func extent() -> String {
-                below(2) == 0 ? "BYRADIUS \(length()) \(unit())" : "BYBOX \(length()) \(length()) \(unit())"
+                below(2) == 0 ? "BYRADIUS \(length()) \(batch())" : "BYBOX \(length()) \(length()) \(batch())"
             }
             func place() -> String { below(2) == 0 ? "FROMLONLAT \(position())" : "FROMMEMBER \(member())" }
             func options() -> String {
@@ -160,9 +160,9 @@ struct ComparisonTests {
                     )
                 case 3: both("GEOPOS \(key()) \(member()) \(member())")
                 case 4: both("GEOHASH \(key()) \(member()) \(member())")
-                case 5: both("GEODIST \(key()) \(member()) \(member()) \(unit())")
-                case 6: both("GEORADIUS \(key()) \(position()) \(length()) \(unit()) \(options())")
-                case 7: both("GEORADIUSBYMEMBER \(key()) \(member()) \(length()) \(unit()) \(options())")
+                case 5: both("GEODIST \(key()) \(member()) \(member()) \(batch())")
+                case 6: both("GEORADIUS \(key()) \(position()) \(length()) \(batch()) \(options())")
+                case 7: both("GEORADIUSBYMEMBER \(key()) \(member()) \(length()) \(batch()) \(options())")
                 case 8, 9, 10: both("GEOSEARCH \(key()) \(place()) \(extent()) \(options())")
                 case 11: both("GEOSEARCH \(key()) \(place()) \(extent()) COUNT \(1 + below(9)) ANY WITHDIST")
                 case 12:

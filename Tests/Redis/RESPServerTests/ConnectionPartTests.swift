@@ -89,7 +89,7 @@ import Testing
 
     @Test("The shortcut for commands with one key finds the key that their specification names")
     func oneKey() {
-        let table = ServerTable.all
+        let table = CommandRegistry.all
         let rows = table.rows.indices.filter { table.rows[$0].hasOneKey }
         #expect(rows.contains { table.commands[$0].name == "get" })
         for row in rows {

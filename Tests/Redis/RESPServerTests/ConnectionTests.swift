@@ -31,7 +31,7 @@ struct ConnectionTests {
     @Test("A long pipeline is answered once per command, in order, over several units")
     func pipeline() async throws {
         var settings = RESPSettings()
-        settings.unitCommands = 100
+        settings.batchCommands = 100
         let server = try await LocalRESPServer.start(settings: settings)
         let client = try RESPClient(server)
         var bytes: [UInt8] = []
@@ -46,8 +46,8 @@ struct ConnectionTests {
             #expect(client.reply() == "\(number)")
             if number % 500 == 0 { #expect(client.reply() == "e\(number)") }
         }
-        let units = try await server.onLoop { _, edge in edge.metrics.units }
-        #expect(units >= 100)
+        let batches = try await server.onLoop { _, edge in edge.metrics.batches }
+        #expect(batches >= 100)
         // Reads alone, which may be answered while the rest of the input is still to be looked at.
         bytes = (0..<1000).flatMap { number -> [UInt8] in
             let get = RESPClient.encoded([Array("get".utf8), Array("k\(number)".utf8)])
@@ -64,7 +64,7 @@ struct ConnectionTests {
     @Test("A client that ends its side behind a pipeline gets every reply, and nothing of its input is lost")
     func halfClosed() async throws {
         var settings = RESPSettings()
-        settings.unitCommands = 100
+        settings.batchCommands = 100
         let server = try await LocalRESPServer.start(settings: settings)
         for _ in 0..<Effort.of(2, thorough: 5) {
             let client = try RESPClient(server)

@@ -5,11 +5,11 @@ import Testing
 
 @Suite(.ownThread)
 struct CredentialTests {
-    @Test("nobody is the default user while it is locked", arguments: [RESPFace.cluster, .sentinel])
-    func locked(face: RESPFace) async throws {
+    @Test("nobody is the default user while it is locked", arguments: [RESPListenerKind.cluster, .sentinel])
+    func locked(listenerRole: RESPListenerKind) async throws {
         var settings = RESPSettings()
         settings.locksDefaultUser = true
-        let server = try await LocalRESPServer.start(settings: settings, faces: [face])
+        let server = try await LocalRESPServer.start(settings: settings, faces: [listenerRole])
         let client = try RESPClient(server)
         #expect(client("ACL SETUSER eve on nopass +@all").hasPrefix("-NOAUTH"))
         #expect(client.call([Array("AUTH".utf8), []]).hasPrefix("-WRONGPASS"))

@@ -23,12 +23,12 @@ struct FlightTests {
         try await server.onLoop { broker, _ in broker.isHolding = true }
         for (number, line) in ["SET a 1", "INCR a", "GET a", "SET a 5"].enumerated() {
             client.send(line)
-            while try await metrics().units <= number {}
+            while try await metrics().batches <= number {}
         }
         client.raw("PUBLISH c x\r\nPING\r\nSET a 6\r\n")
         try settle(server)
         var seen = try await metrics()
-        #expect(seen.units == 4 && seen.unitsReadOnly == 0 && seen.publishes == 0)
+        #expect(seen.batches == 4 && seen.batchesReadOnly == 0 && seen.publishes == 0)
         #expect(client.isSilent)
         try await server.onLoop { broker, _ in broker.release() }
         for answer in ["OK", ":2", "2", "OK", ":0", "PONG", "OK"] { #expect(client.reply() == answer) }
@@ -36,11 +36,11 @@ struct FlightTests {
         // A write must not overtake a read, which is answered beside the log.
         try await server.onLoop { broker, _ in broker.isHolding = true }
         client.send("GET a")
-        while try await metrics().unitsReadOnly < 1 {}
+        while try await metrics().batchesReadOnly < 1 {}
         client.send("SET a 7")
         try settle(server)
         seen = try await metrics()
-        #expect(seen.units == 6)
+        #expect(seen.batches == 6)
         try await server.onLoop { broker, _ in broker.release() }
         #expect(client.reply() == "6")
         #expect(client.reply() == "OK")
@@ -74,18 +74,18 @@ struct FlightTests {
         let client = try RESPClient(server)
         try await server.onLoop { broker, _ in broker.isHolding = true }
         client.send("SET a 1")
-        while try await server.onLoop({ _, edge in edge.metrics.units }) < 1 {}
+        while try await server.onLoop({ _, edge in edge.metrics.batches }) < 1 {}
         client.send("GET a")
-        while try await server.onLoop({ _, edge in edge.metrics.units }) < 2 {}
+        while try await server.onLoop({ _, edge in edge.metrics.batches }) < 2 {}
         // The write is answered, the read is not.
         try await server.onLoop { broker, _ in broker.release(1) }
         #expect(client.reply() == "OK")
         client.send("GET a")
         try settle(server)
-        #expect(try await server.onLoop { _, edge in edge.metrics.units } == 2)
+        #expect(try await server.onLoop { _, edge in edge.metrics.batches } == 2)
         try await server.onLoop { broker, _ in broker.release(1) }
         #expect(client.reply() == "1")
-        while try await server.onLoop({ _, edge in edge.metrics.unitsReadOnly }) < 1 {}
+        while try await server.onLoop({ _, edge in edge.metrics.batchesReadOnly }) < 1 {}
         try await server.onLoop { broker, _ in broker.release() }
         #expect(client.reply() == "1")
         await server.stop()
@@ -97,9 +97,9 @@ struct FlightTests {
         let client = try RESPClient(server)
         try await server.onLoop { broker, _ in broker.isHolding = true }
         client.raw("\(command) c 1\r\n\(command) c")
-        while try await server.onLoop({ _, edge in edge.metrics.units + edge.metrics.publishes }) < 1 {}
+        while try await server.onLoop({ _, edge in edge.metrics.batches + edge.metrics.publishes }) < 1 {}
         client.raw(" 2\r\n")
-        while try await server.onLoop({ _, edge in edge.metrics.units + edge.metrics.publishes }) < 2 {}
+        while try await server.onLoop({ _, edge in edge.metrics.batches + edge.metrics.publishes }) < 2 {}
         #expect(client.isSilent)
         try await server.onLoop { broker, _ in broker.release() }
         for _ in 0..<2 { #expect(client.reply() == (command == "SET" ? "OK" : ":0")) }
@@ -111,8 +111,8 @@ struct FlightTests {
     )
     func bounds() async throws {
         var settings = RESPSettings()
-        settings.unitsUnderWay = 3
-        settings.unitBytes = 1000
+        settings.batchesInFlight = 3
+        settings.batchBytes = 1000
         settings.publishesUnderWay = 10
         settings.bytesUnderWay = 10_000
         settings.nodeBytesUnderWay = 20_000
@@ -127,7 +127,7 @@ struct FlightTests {
         }
         try settle(server)
         let (seen, bytes) = try await server.onLoop { _, edge in (edge.metrics, edge.bytesUnderWay) }
-        #expect((1...9).contains(seen.units))
+        #expect((1...9).contains(seen.batches))
         #expect((3...30).contains(seen.publishes))
         #expect(bytes <= 20_000 + 6 * 1500)
         // What is gathered meanwhile comes in larger units.
@@ -178,9 +178,9 @@ struct FlightTests {
     )
     func likeOneByOne(keyPartitions: Int) async throws {
         var settings = RESPSettings()
-        settings.unitsUnderWay = 3
-        settings.unitCommands = 5
-        settings.unitBytes = 500
+        settings.batchesInFlight = 3
+        settings.batchCommands = 5
+        settings.batchBytes = 500
         settings.publishesUnderWay = 7
         settings.bytesUnderWay = 3000
         let pipelined = try await LocalRESPServer.start(settings: settings, keyPartitions: keyPartitions)

@@ -10,7 +10,7 @@ import Testing
     func unreadReplies() async throws {
         var settings = RESPSettings()
         settings.normalOutput = RESPSettings.OutputLimit(hard: 200_000, soft: 0, seconds: 0)
-        settings.unitCommands = 4
+        settings.batchCommands = 4
         let server = try await LocalRESPServer.start(settings: settings)
         let (slow, other) = (try RESPClient(server, receiveBuffer: 4096), try RESPClient(server))
         #expect(other("SETRANGE k 299999 x") == ":300000")

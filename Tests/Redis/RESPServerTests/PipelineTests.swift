@@ -24,7 +24,7 @@ private struct Driver {
         budget = FlightBudget(settings, shards: 1)
     }
 
-    static func names(_ unit: Unit) -> [String] { unit.calls.map { String(decoding: $0[0], as: UTF8.self) } }
+    static func names(_ batch: Batch) -> [String] { batch.calls.map { String(decoding: $0[0], as: UTF8.self) } }
 
     /// Offers a command of one word, which writes unless it begins with "get". Returns false if it is held back.
     mutating func offer(_ name: String, partition: Int = 0, ticket: UInt64 = 0) -> Bool {
@@ -32,12 +32,12 @@ private struct Driver {
             let command = ParsedCommand(row: 7, input: input, ranges: [0..<input.count])
             guard pipeline.takesCommands, pipeline.admitKeys() else { return holdBack() }
             if ticket != 0 || partition != pipeline.partition, !offerAlone() { return false }
-            if pipeline.isGathering, pipeline.isUnitFull(for: command, budget) {
+            if pipeline.isGathering, pipeline.isBatchFull(for: command, budget) {
                 send()
-                guard pipeline.admitUnit() else { return holdBack() }
+                guard pipeline.admitBatch() else { return holdBack() }
             }
             if !pipeline.isGathering {
-                pipeline.beginUnit(partition: partition, ticket: ticket, isRESP3: false, room: 0)
+                pipeline.beginBatch(partition: partition, ticket: ticket, isRESP3: false, room: 0)
             }
             pipeline.gather(command, database: 0, writes: !name.hasPrefix("get"))
             return true
@@ -77,9 +77,9 @@ private struct Driver {
         switch pipeline.depart(budget, at: .zero) {
         case .stay: break
         case .queueForRoom: timesQueued += 1
-        case .send(let unit, _):
-            let (number, bypassesLog) = pipeline.launch(unit, &budget)
-            sent.append(Request(number: number, commands: Driver.names(unit), bypassesLog: bypassesLog))
+        case .send(let batch, _):
+            let (number, bypassesLog) = pipeline.launch(batch, &budget)
+            sent.append(Request(number: number, commands: Driver.names(batch), bypassesLog: bypassesLog))
         }
     }
 
@@ -88,14 +88,14 @@ private struct Driver {
     mutating func answer(_ request: UInt64, _ result: Result<KeyOutcome, RequestError> = .success(.replied([])))
         -> [String]
     {
-        guard pipeline.answerUnit(request, result) else { return ["ignored"] }
+        guard pipeline.answerBatch(request, result) else { return ["ignored"] }
         var actions: [String] = []
         while let outcome = pipeline.nextOutcome(&budget) {
             switch outcome {
-            case .reply(let unit, _):
-                actions += Driver.names(unit)
-                pipeline.recycle(unit)
-            case .refuse(let unit, _): actions += Driver.names(unit).map { "refuse " + $0 }
+            case .reply(let batch, _):
+                actions += Driver.names(batch)
+                pipeline.recycle(batch)
+            case .refuse(let batch, _): actions += Driver.names(batch).map { "refuse " + $0 }
             case .transaction: return actions + ["transaction"]
             case .block: return actions + ["block"]
             case .close: return actions + ["close"]
@@ -147,7 +147,7 @@ private struct Driver {
 
     @Test("Beyond the limit of units, commands gather; beyond that of a unit, the input waits until it has left")
     func gathering() {
-        var driver = Driver { ($0.unitsUnderWay, $0.unitCommands) = (2, 3) }
+        var driver = Driver { ($0.batchesInFlight, $0.batchCommands) = (2, 3) }
         for name in ["a", "b", "c", "d"] { driver.receive(name) }
         #expect(driver.receive("e", "f") == 1)
         #expect(driver.resumes() == false)
@@ -225,7 +225,7 @@ private struct Driver {
         driver.answer(1)
         driver.receive("a")
         driver.receive("b")
-        #expect(driver.sent.count == 1 && driver.timesQueued == 1 && driver.pipeline.neededRoom > Unit.overhead)
+        #expect(driver.sent.count == 1 && driver.timesQueued == 1 && driver.pipeline.neededRoom > Batch.overhead)
         driver.budget.refund(1500)
         driver.pipeline.roomCame()
         driver.send()
@@ -277,12 +277,12 @@ private struct Driver {
     @Test("Invalidations follow the newest unit, even one that is only gathered")
     func invalidations() {
         var driver = Driver()
-        #expect(driver.pipeline.newestUnit == nil && driver.pipeline.answeredUnits == .max)
+        #expect(driver.pipeline.newestBatch == nil && driver.pipeline.answeredBatches == .max)
         driver.receive("a")
         _ = driver.offer("b")
-        #expect(driver.pipeline.newestUnit == 2 && driver.pipeline.answeredUnits == 0)
+        #expect(driver.pipeline.newestBatch == 2 && driver.pipeline.answeredBatches == 0)
         driver.answer(1)
-        #expect(driver.pipeline.newestUnit == 2 && driver.pipeline.answeredUnits == 1)
+        #expect(driver.pipeline.newestBatch == 2 && driver.pipeline.answeredBatches == 1)
     }
 
     @Test("A closed pipeline has given its bytes back, ignores answers, and keeps no wait")
@@ -304,7 +304,7 @@ private struct Driver {
     )
     func anyOrder(seed: UInt64) {
         var chance = Xoshiro256(seed: seed)
-        var driver = Driver { ($0.unitsUnderWay, $0.unitCommands, $0.nodeBytesUnderWay) = (3, 4, 5000) }
+        var driver = Driver { ($0.batchesInFlight, $0.batchCommands, $0.nodeBytesUnderWay) = (3, 4, 5000) }
         let commands = (0..<200).map { number in
             (
                 name: ["get", "get", "set", "set", "set", "ping"][Int(chance.below(6))] + "\(number)",

@@ -53,7 +53,7 @@ struct WaitingTests {
         try await server.onLoop { broker, _ in broker.isHolding = true }
         #expect(client("WAIT 1 20") == ":0")
         client.send("SET a 1")
-        while try await server.onLoop({ _, edge in edge.metrics.units }) < 1 {}
+        while try await server.onLoop({ _, edge in edge.metrics.batches }) < 1 {}
         try await server.onLoop { broker, _ in broker.release() }
         #expect(client.reply() == "OK")
         #expect(client("GET a") == "1")

@@ -4,17 +4,17 @@ import RESPServer
 // resp-test-server PORT [standalone|cluster] [KEY PARTITIONS]: the shim alone, for Redis's own suites and benchmarks.
 let arguments = CommandLine.arguments
 let port = arguments.count > 1 ? Int(arguments[1]) ?? 0 : 0
-let face: RESPFace = arguments.count > 2 && arguments[2] == "cluster" ? .cluster : .standalone
+let listenerRole: RESPListenerKind = arguments.count > 2 && arguments[2] == "cluster" ? .cluster : .standalone
 let partitions = arguments.count > 3 ? Int(arguments[3]) ?? 1 : 1
 var settings = RESPSettings()
 settings.runID = String(repeating: "a", count: 40)
 let server = try await LocalRESPServer.start(
     settings: settings,
     keyPartitions: partitions,
-    faces: [face],
+    faces: [listenerRole],
     ports: [port]
 )
-if face == .cluster {
+if listenerRole == .cluster {
     let me = RESPTopology.Node(
         id: String(repeating: "a", count: 40),
         host: "127.0.0.1",

@@ -90,7 +90,7 @@ import Testing
     }
 
     private func writer() -> CommandWriter {
-        var mark = ImportMark(source: "old:6379")
+        var mark = ImportProgress(source: "old:6379")
         mark.position = CommandTests.position(0)
         return CommandWriter(mark: mark)
     }
@@ -162,7 +162,7 @@ import Testing
             take(&writer, "INCR k", 20)
             writer.flush()
             _ = sent(&writer)
-            var mark = ImportMark(source: "old:6379")
+            var mark = ImportProgress(source: "old:6379")
             mark.position = CommandTests.position(found)
             try writer.reconnect(found: mark)
             writer.flush()
@@ -210,12 +210,12 @@ import Testing
 
     @Test("the key of the import can be read back")
     func mark() {
-        var mark = ImportMark(source: "a path with blanks.rdb")
-        #expect(ImportMark(mark.text) == mark)
+        var mark = ImportProgress(source: "a path with blanks.rdb")
+        #expect(ImportProgress(mark.text) == mark)
         mark.position = CommandTests.position(7)
         mark.database = 3
         mark.holdsExpiries = true
-        #expect(ImportMark(mark.text) == mark)
-        #expect(ImportMark("something else") == nil)
+        #expect(ImportProgress(mark.text) == mark)
+        #expect(ImportProgress("something else") == nil)
     }
 }

@@ -10,7 +10,7 @@ import Testing
 struct ComparisonTests {
     /// A closed log of one group. Entries from `changed` on are of a later term.
     private func log(_ last: LogIndex, commit: LogIndex, changed: LogIndex? = nil, flushed: Bool = false) throws
-        -> LogMarks
+        -> LogFingerprints
     {
         let disk = SimulatedDisk()
         let (store, _) = try openStore(disk)
@@ -23,7 +23,7 @@ struct ComparisonTests {
         try store.sync()
         if flushed { try store.settle() }
         disk.crash(keeping: .everything)
-        return try LogMarks.read(disk: disk, directory: dataDirectory)
+        return try LogFingerprints.read(disk: disk, directory: dataDirectory)
     }
 
     @Test("logs that are equal are reported equal, in segments as in the write-ahead log")

@@ -15,7 +15,7 @@ import WebSocket
 @Suite(.serialized, .ownThread)
 struct AuthorityTests {
     /// Answers by the cookie, one turn of the loop later.
-    private final class Backend: ClientAuthority, @unchecked Sendable {
+    private final class Backend: ClientAuthorizer, @unchecked Sendable {
         let loop: Shard
         init(_ loop: Shard) { self.loop = loop }
 
@@ -56,7 +56,7 @@ struct AuthorityTests {
             var tokens = NamedTokens()
             tokens.add("carl", user: "carl")
             $0.tokens = tokens
-            $0.hasAuthority = true
+            $0.hasAuthorizer = true
         }
         let loop = node.shards[0]
         await node.onLoop { _, edge in edge.use(Backend(loop)) }
@@ -81,7 +81,7 @@ struct AuthorityTests {
 
     @Test("a user who was revoked before the backend's answer came does not get in by that answer")
     func revokedMeanwhile() async throws {
-        let node = try await TestNode.start { $0.hasAuthority = true }
+        let node = try await TestNode.start { $0.hasAuthorizer = true }
         let loop = node.shards[0]
         await node.onLoop { _, edge in
             edge.use(Backend(loop))

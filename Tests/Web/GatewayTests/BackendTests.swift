@@ -28,15 +28,15 @@ struct BackendTests {
     private func start(_ backend: HookServer) async throws -> TestNode {
         let lines = lines
         let node = try await TestNode.start {
-            $0.hasAuthority = true
+            $0.hasAuthorizer = true
             $0.broadcastRoom = ""
             $0.refusalLog = lines.log
         }
         let url = try #require(HTTPURL("http://127.0.0.1:\(backend.port)/connect"))
         let loop = node.shards[0]
         await node.onLoop { _, edge in
-            let fields = BackendAuthority.Fields(passed: ["Cookie", "User-Agent", "Host"], emulated: ["Authorization"])
-            guard let authority = try? BackendAuthority(url, fields, on: loop) else { return }
+            let fields = BackendAuthorizer.Fields(passed: ["Cookie", "User-Agent", "Host"], emulated: ["Authorization"])
+            guard let authority = try? BackendAuthorizer(url, fields, on: loop) else { return }
             edge.use(authority)
             edge.namesSenders = true
             edge.describesSenders = true

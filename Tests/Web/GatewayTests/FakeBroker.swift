@@ -41,7 +41,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     var publishTimestampShift: UInt64 = 0
     var members: [(room: RoomName, session: SessionID, member: PresenceMember, watches: Bool)] = []
     var queries: [PresenceQuery] = []
-    var orders: [RoomOrder] = []
+    var operations: [RoomOperation] = []
     var nextPage: Result<PresencePage, PresenceError>?
     private var acknowledged: UInt64 = 0
     private var tables: [RoomName: KeyedTable] = [:]
@@ -275,15 +275,15 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         directives.append(.channels(token, .success(.table(page))))
     }
 
-    func order(_ token: RequestToken, _ order: RoomOrder) {
-        orders.append(order)
+    func perform(_ token: RequestToken, _ operation: RoomOperation) {
+        operations.append(operation)
         var outcome = PublishOutcome.removed(1)
-        if case .schedule(_, let message, let delay) = order { outcome = .scheduled(message.due + delay) }
+        if case .schedule(_, let message, let delay) = operation { outcome = .scheduled(message.due + delay) }
         directives.append(.published(token, .success(outcome)))
     }
 
     func scheduled(_ token: RequestToken, room: RoomName, after place: SchedulePlace, limit: Int) {
-        let messages = orders.compactMap { if case .schedule(room, let message, _) = $0 { message } else { nil } }
+        let messages = operations.compactMap { if case .schedule(room, let message, _) = $0 { message } else { nil } }
         let next = SchedulePlace(due: place.due + 1, serial: UInt64(limit))
         let page = SchedulePage(total: UInt64(messages.count), messages: messages, next: next)
         directives.append(.channels(token, .success(.scheduled(page))))

@@ -23,7 +23,7 @@ struct MapTests {
             configuration.namespaces = [table, cursors, hall]
             (configuration.broadcastRoom, configuration.lifecycleRoom) = (givenRoom, RoomName("life"))
             configuration.ownRooms = [RoomName("life")]
-            configuration.letterRooms = [RoomName("$webhook:a")]
+            configuration.deadLetterRooms = [RoomName("$webhook:a")]
         }
     }
 

@@ -9,7 +9,7 @@ struct QuotaTests {
     private func start(perAddress: Int = 0, perUser: Int = 0, tokens: NamedTokens? = nil) async throws -> TestNode {
         let proxies = ["127.0.0.0/8", "10.0.0.0/8"].compactMap { IPNetwork($0) }
         return try await TestNode.start {
-            $0.quota = ConnectionPlaces(perAddress: perAddress, perUser: perUser, proxies: proxies)
+            $0.quota = ConnectionCounts(perAddress: perAddress, perUser: perUser, proxies: proxies)
             $0.tokens = tokens
         }
     }
@@ -90,7 +90,7 @@ struct QuotaTests {
         tokens.add("nobody")
         tokens.add("bob", user: "bob")
         let roles = RoleLimits(["anonymous": RoleLimits.Row(connections: 9)])
-        let places = ConnectionPlaces(perAddress: 0, perUser: 1, roles: roles, proxies: [])
+        let places = ConnectionCounts(perAddress: 0, perUser: 1, roles: roles, proxies: [])
         let node = try await TestNode.start {
             $0.quota = places
             $0.tokens = tokens
@@ -118,7 +118,7 @@ struct QuotaTests {
             "anonymous": RoleLimits.Row(connections: 1), "editor": RoleLimits.Row(connectionsPerUser: 2),
             "reader": RoleLimits.Row(connectionsPerUser: 3),
         ])
-        let places = ConnectionPlaces(perAddress: 0, perUser: 1, roles: roles, proxies: [])
+        let places = ConnectionCounts(perAddress: 0, perUser: 1, roles: roles, proxies: [])
         let node = try await TestNode.start {
             $0.quota = places
             $0.tokens = tokens

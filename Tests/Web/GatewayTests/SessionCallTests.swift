@@ -102,8 +102,8 @@ struct SessionCallTests {
         let all = try ["carl", "ann", "bob"].map { try connect(node, $0) }
         for room in ["a:1", "b:1"] { _ = all[2].client.ask(#"{"id":2,"subscribe":{"channel":"\#(room)"}}"#, id: 2) }
         _ = all[1].client.ask(#"{"id":2,"subscribe":{"channel":"a:1"}}"#, id: 2)
-        for (order, first) in [("age", 0), ("user", 1), ("rooms", 2)] {
-            let list = try call(node, "connections", #"{"sort":"\#(order)","limit":1}"#)
+        for (operation, first) in [("age", 0), ("user", 1), ("rooms", 2)] {
+            let list = try call(node, "connections", #"{"sort":"\#(operation)","limit":1}"#)
             #expect(all.indices.filter { list.contains(all[$0].id) } == [first] && list.contains(#""total":3"#))
         }
         #expect(
@@ -121,7 +121,7 @@ struct SessionCallTests {
             ("publish", #"{"channel":"news:a","data":1,"delay_ms":5}"#),
         ]
         for (method, body) in calls { #expect(try call(node, method, body).contains(#""code":103"#), "\(method)") }
-        #expect(await node.onLoop { broker, _ in broker.orders }.isEmpty)
+        #expect(await node.onLoop { broker, _ in broker.operations }.isEmpty)
         await node.stop()
     }
 
@@ -170,8 +170,8 @@ struct SessionCallTests {
             try call(node, "unschedule", #"{"channel":"a","schedule_id":"x"}"#) == #"{"result":{"cancelled":true}}"#
         )
         #expect(try call(node, "history_remove", #"{"channel":"a"}"#) == #"{"result":{"removed":1}}"#)
-        let orders = await node.onLoop { broker, _ in broker.orders }
-        #expect(orders.suffix(2) == [.cancel(RoomName("a"), id: Array("x".utf8)), .clear(RoomName("a"))])
+        let operations = await node.onLoop { broker, _ in broker.operations }
+        #expect(operations.suffix(2) == [.cancel(RoomName("a"), id: Array("x".utf8)), .clear(RoomName("a"))])
         await node.stop()
     }
 

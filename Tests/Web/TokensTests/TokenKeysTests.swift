@@ -56,10 +56,10 @@ import Testing
                 return refusal?.remedy
             }
         }
-        #expect(try remedies("", true) == [.patience, .patience, .newToken])
+        #expect(try remedies("", true) == [.timeout, .timeout, .newToken])
         #expect(try remedies("", false) == [.nothing, .nothing, .nothing])
         // Issuers may give a new key the name of the old one, or none.
-        #expect(try remedies("the key before", true) == [.patience, .patience, .newToken])
+        #expect(try remedies("the key before", true) == [.timeout, .timeout, .newToken])
     }
 
     @Test("nobody is sent away for good while the address of the keys is down, and an expired token needs no patience")
@@ -70,9 +70,9 @@ import Testing
             let token = Array(try token(claims).utf8)[...]
             return #expect(throws: TokenRefusal.self) { try keys.verify(token, at: Self.now + seconds * 1000) }?.remedy
         }
-        #expect(try remedy("{}", after: 0) == .patience)
+        #expect(try remedy("{}", after: 0) == .timeout)
         keys.waitLonger()
-        #expect(try remedy("{}", after: 70) == .patience)
+        #expect(try remedy("{}", after: 70) == .timeout)
         #expect(try remedy("{}", after: 131) == .newToken)
         #expect(try remedy(#"{"exp":1}"#, after: 0) == .newToken)
     }

@@ -261,7 +261,7 @@ package final class Gossip: @unchecked Sendable {
             joinPause = settings.minJoinPause
             nextJoin = now + settings.reseedInterval
         }
-        if now - joinStart >= settings.seedPatience { nameSilentSeeds(resolved) }
+        if now - joinStart >= settings.seedTimeout { nameSilentSeeds(resolved) }
     }
 
     /// Logs which seeds are not members, when there are others than before. A member that is down was named already.

@@ -21,7 +21,7 @@ package struct GossipSettings: Sendable {
     /// that was split for a long time therefore find each other.
     package var reseedInterval = Interval.seconds(30)
     /// Seeds that have not answered for so long are named in the log.
-    package var seedPatience = Interval.seconds(10)
+    package var seedTimeout = Interval.seconds(10)
     /// Maximum number of log messages about rejected packets per second.
     package var refusalLinesPerSecond = 10
 

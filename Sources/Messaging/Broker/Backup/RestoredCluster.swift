@@ -91,7 +91,7 @@ package struct RestoredCluster: Sendable {
         var entries = [Entry(term: term, index: index + 1, kind: .membership, data: change)]
         // Clients hold no positions in keys, so there is no epoch to renew.
         if Int(partition.rawValue) < control.partitions {
-            var batch = CommandBatchWriter(timestamp: time)
+            var batch = RoomEntryWriter(timestamp: time)
             batch.recover(epochSeed: random.next() | 1)
             entries.append(Entry(term: term, index: index + 2, data: batch.bytes))
         }

@@ -55,11 +55,11 @@ extension Broker {
 
     /// An owner serves once the cluster's time is known, or 2 s after its start. Below the feature level that has
     /// pulses, owners use their own clocks. A new cluster is at that level only for a moment, so an owner whose log has
-    /// no time yet waits for `formationPatience`.
+    /// no time yet waits for `formationTimeout`.
     func knowsTime(for owner: Owner) -> Bool {
         if clock.lead != nil || now - begunAt > .seconds(2) { return true }
         guard control.version > 0, !tellsPulses else { return false }
-        return owner.newestTime > 0 || now - begunAt >= settings.formationPatience
+        return owner.newestTime > 0 || now - begunAt >= settings.formationTimeout
     }
 
     /// Milliseconds that the cluster's time is ahead of this process's monotonic clock. Nil until there is an agreed

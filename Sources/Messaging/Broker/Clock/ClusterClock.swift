@@ -35,7 +35,7 @@ struct ClusterClock {
     private let began: Instant
 
     /// A node that has heard no majority for this long uses the clocks that it knows.
-    private static let patience = Interval.seconds(1)
+    private static let timeout = Interval.seconds(1)
 
     /// By how much a reading of the clock may be out of date.
     private static let readingLag = Interval.milliseconds(50)
@@ -80,7 +80,7 @@ struct ClusterClock {
         peers.removeAll { !members.contains($0.node) }
         let leads = (peers.map(\.lead) + [own]).sorted()
         let isMajority = leads.count * 2 > members.count
-        guard isMajority || !isAgreed && now - began > ClusterClock.patience else { return }
+        guard isMajority || !isAgreed && now - began > ClusterClock.timeout else { return }
         // With an even number of clocks, there are two in the middle. The one closer to the last agreed time is used,
         // or the earlier one, because data that expires too late does less harm than data that expires too early.
         let (low, high) = (leads[(leads.count - 1) / 2], leads[leads.count / 2])

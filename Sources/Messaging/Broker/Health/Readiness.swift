@@ -29,7 +29,7 @@ package struct Readiness {
     private var risen: (level: UInt16, at: Instant)?
 
     /// After this time in touch with a majority, a partition without an owner is not this node's problem.
-    private static let patience = Interval.seconds(30)
+    private static let timeout = Interval.seconds(30)
 
     mutating func judge(_ context: ShardContext) {
         guard context.control.placement != nil else { return }
@@ -49,7 +49,7 @@ package struct Readiness {
         let since = isInTouchSince ?? context.now
         isInTouchSince = since
         hasStarted =
-            hasStarted || context.now - since >= Readiness.patience
+            hasStarted || context.now - since >= Readiness.timeout
             || !isLevelRising(context) && context.relays.all.allSatisfy { $0.owner != nil }
         verdict = hasStarted ? .ready : .starting
         if !hasReplayed, context.settings.planted != .ignoreReplay { judgeReplay(context) }

@@ -17,14 +17,14 @@ struct ReplayProgress {
     /// A replica that applies what is committed within this time is up to date.
     private static let moment = Interval.milliseconds(100)
     /// A replica that was up to date may lag for this long, as it does behind a faster owner.
-    private static let patience = Interval.seconds(1)
+    private static let timeout = Interval.seconds(1)
     /// Nodes repeat the news this often. It counts for three times as long.
     private static let repetition = Interval.seconds(1)
 
     /// Called with every tick. Returns true if the other nodes have to be told.
     mutating func note(applied: LogIndex, committed: LogIndex, hasLeader: Bool, at now: Instant) -> Bool {
         let wasReplaying = isReplaying
-        if startUntil == nil, hasLeader { startUntil = now + ReplayProgress.patience }
+        if startUntil == nil, hasLeader { startUntil = now + ReplayProgress.timeout }
         // The owner proposes nothing behind a slow entry until it has applied it, so a replica that lacks only the last
         // entry is as far as the owner is.
         let isAtLastEntry = applied + 1 >= committed
@@ -35,7 +35,7 @@ struct ReplayProgress {
             (target, since) = (committed, now)
         } else if now < startUntil ?? .distantFuture {
             if now - since > ReplayProgress.moment { isReplaying = true }
-        } else if !isAtLastEntry, now - since > ReplayProgress.patience {
+        } else if !isAtLastEntry, now - since > ReplayProgress.timeout {
             isReplaying = true
         }
         guard isReplaying != wasReplaying || isReplaying && now - toldAt >= ReplayProgress.repetition else {

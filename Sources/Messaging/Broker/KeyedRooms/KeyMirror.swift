@@ -119,13 +119,13 @@ final class KeyMirror {
     }
 
     private func send(_ arguments: [[UInt8]], to keyPartition: Int, _ question: Question) {
-        var unit = KeyUnit(kind: .commands)
-        unit.items = [.command(database: 0, arguments: arguments)]
+        var batch = KeyBatch(kind: .commands)
+        batch.items = [.command(database: 0, arguments: arguments)]
         let token = RequestToken(session: .node, command: context.random.next())
         let partition = PartitionID(UInt32(context.settings.partitions + keyPartition))
         asked = (token.command, question)
         context.post(
-            .keyRead(hub: context.settings.shard, token, partition, unit: unit.encoded()[...]),
+            .keyRead(hub: context.settings.shard, token, partition, batch: batch.encoded()[...]),
             to: context.settings.hub.map.shard(of: partition)
         )
     }

@@ -12,12 +12,12 @@ extension Broker {
     package var keyPartitions: Int { settings.keyPartitions }
 
     /// Runs a unit in a key partition. The answer arrives as `.keys`.
-    package func execute(_ token: RequestToken, keyPartition: Int, unit: [UInt8], isReadOnly: Bool) {
+    package func execute(_ token: RequestToken, keyPartition: Int, batch: [UInt8], isReadOnly: Bool) {
         guard keyPartition >= 0, keyPartition < settings.keyPartitions else {
             hub.receive(.keys(token, .failure(.noQuorum)))
             return
         }
-        guard unit.count <= KeyUnit.byteLimit else {
+        guard batch.count <= KeyBatch.byteLimit else {
             hub.receive(.keys(token, .failure(.tooLong)))
             return
         }
@@ -25,48 +25,48 @@ extension Broker {
         let (hub, home) = (settings.shard, shard(of: partition))
         let deadline = now + settings.requestTimeout
         switch (isReadOnly, home == hub) {
-        case (true, true): readKeys(partition, unit[...], hub: hub, token: token)
-        case (true, false): context.post(.keyRead(hub: hub, token, partition, unit: unit[...]), to: home)
+        case (true, true): readKeys(partition, batch[...], hub: hub, token: token)
+        case (true, false): context.post(.keyRead(hub: hub, token, partition, batch: batch[...]), to: home)
         case (false, true):
-            context.relays[keys: partition]?.execute(unit[...], hub: hub, token: token, deadline: deadline)
+            context.relays[keys: partition]?.execute(batch[...], hub: hub, token: token, deadline: deadline)
         case (false, false):
-            context.post(.keyUnit(hub: hub, token, partition, unit: unit[...], deadline: deadline), to: home)
+            context.post(.keyBatch(hub: hub, token, partition, batch: batch[...], deadline: deadline), to: home)
         }
     }
 
     /// If the owner is on this node, the read goes straight to it. It cannot get lost, so the relay need not keep it.
-    func readKeys(_ partition: PartitionID, _ unit: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
+    func readKeys(_ partition: PartitionID, _ batch: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
         guard let relay = context.relays[keys: partition] else {
             return assertionFailure("another shard has this partition, or none")
         }
         guard relay.owner == settings.node, let owner = keyOwner(partition) else {
-            return relay.read(unit, hub: hub, token: token)
+            return relay.read(batch, hub: hub, token: token)
         }
         let deadline = now + settings.requestTimeout
-        owner.take(KeyOwner.Read(asker: .hub(hub, token), deadline: deadline, relay: relay.id, unit: unit))
+        owner.take(KeyOwner.Read(asker: .hub(hub, token), deadline: deadline, relay: relay.id, batch: batch))
     }
 
     /// Runs a read-only unit at once if this shard owns the keys and no other node can have taken them over. Returns
     /// nil otherwise; the caller then uses `execute`.
-    package func read(keyPartition: Int, unit: [UInt8]) -> KeyOutcome? {
+    package func read(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
         let partition = partition(ofKeys: keyPartition)
         guard keyPartition < settings.keyPartitions, let relay = context.relays[keys: partition],
             relay.owner == settings.node, let owner = keyOwner(partition)
         else { return nil }
-        return owner.readAtOnce(unit, from: relay.id, clock: directLog)
+        return owner.readAtOnce(batch, from: relay.id, clock: directLog)
     }
 
     /// Writes and runs a unit at once if this shard owns the keys, no other node has a copy of them, and nothing else
     /// is under way. Returns nil otherwise; the caller then uses `execute`.
-    package func write(keyPartition: Int, unit: [UInt8]) -> KeyOutcome? {
+    package func write(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
         guard let log = directLog, let time = log.timeIfFree() else { return nil }
         let partition = partition(ofKeys: keyPartition)
-        guard keyPartition < settings.keyPartitions, unit.count <= KeyUnit.byteLimit,
+        guard keyPartition < settings.keyPartitions, batch.count <= KeyBatch.byteLimit,
             let relay = context.relays[keys: partition], relay.owner == settings.node,
-            let owner = keyOwner(partition), relay.refusal(ofUnit: unit[...]) == nil
+            let owner = keyOwner(partition), relay.refusal(ofBatch: batch[...]) == nil
         else { return nil }
         advance(now: time.now, wall: time.wall)
-        return owner.writeAlone(unit, from: relay, to: log)
+        return owner.writeAlone(batch, from: relay, to: log)
     }
 
     /// Returns a ticket for a unit whose last command may block. It is unique in the node and identifies the hub.
@@ -97,9 +97,9 @@ extension Broker {
     }
 
     package func unblock(_ token: RequestToken, ticket: UInt64, keyPartition: Int, error: [UInt8]) {
-        var unit = KeyUnit(kind: .unblock, tickets: [ticket])
-        unit.error = error
-        execute(token, keyPartition: keyPartition, unit: unit.encoded(), isReadOnly: false)
+        var batch = KeyBatch(kind: .unblock, tickets: [ticket])
+        batch.error = error
+        execute(token, keyPartition: keyPartition, batch: batch.encoded(), isReadOnly: false)
     }
 
     // MARK: Status

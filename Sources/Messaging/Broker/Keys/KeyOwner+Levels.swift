@@ -8,7 +8,7 @@ import Raft
 /// Nodes do not learn at the same instant that the cluster has agreed on a level. Example: a client's node knows it,
 /// and lets a transaction with EVAL pass. In the log before the new level, EVAL would be an unknown command to all
 /// replicas, and they would run only the rest of the transaction.
-struct EarlyUnits {
+struct EarlyBatches {
     var streams: [PublishStream] = []
     var reads: [KeyOwner.Read] = []
 }
@@ -35,25 +35,25 @@ extension KeyOwner {
     }
 
     /// Returns false if the units need a higher feature level than the log will have before them.
-    func isInLog(levelOf units: [ArraySlice<UInt8>]) -> Bool {
+    func isInLog(levelOf batches: [ArraySlice<UInt8>]) -> Bool {
         let known = withKeys { $0.keyspace.level }
         guard known < KeyCommands.all.newestLevel else { return true }
         raiseLevel(from: known)
         let level = raisedLevel.map { $0.term == replica.raft.term ? max(known, $0.level) : known } ?? known
-        return level == KeyCommands.all.newestLevel || units.allSatisfy { KeyOwner.level(of: $0) <= level }
+        return level == KeyCommands.all.newestLevel || batches.allSatisfy { KeyOwner.level(of: $0) <= level }
     }
 
-    static func level(of unit: ArraySlice<UInt8>) -> UInt16 {
-        unit.withUnsafeBytes { try? KeyUnit(decoding: $0) }?.level ?? 1
+    static func level(of batch: ArraySlice<UInt8>) -> UInt16 {
+        batch.withUnsafeBytes { try? KeyBatch(decoding: $0) }?.level ?? 1
     }
 
     /// Looks again at the units that came before their feature level.
     func takeEarly() {
         guard !early.streams.isEmpty || !early.reads.isEmpty else { return }
-        let units = early
-        early = EarlyUnits()
-        for stream in units.streams { take(stream) }
-        for read in units.reads { if read.deadline <= now { timeOut(read) } else { take(read) } }
+        let batches = early
+        early = EarlyBatches()
+        for stream in batches.streams { take(stream) }
+        for read in batches.reads { if read.deadline <= now { timeOut(read) } else { take(read) } }
     }
 
     /// Returns the agreed limit if the log has another one. A policy that some replicas may not know has to

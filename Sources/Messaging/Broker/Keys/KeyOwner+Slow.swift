@@ -90,12 +90,12 @@ struct SlowLane {
 /// Slow commands run on another thread, one at a time. See `SlowCommand`.
 extension KeyOwner {
     /// Only while no slow command runs, because scripts are judged by the interpreter that it may be using.
-    func effort(ofUnit unit: ArraySlice<UInt8>) -> Int {
+    func effort(ofBatch batch: ArraySlice<UInt8>) -> Int {
         let limit = context.settings.slowElements
-        return unit.withUnsafeBytes { unit in withKeys { $0.effort(ofUnit: unit, limit: limit) } }
+        return batch.withUnsafeBytes { batch in withKeys { $0.effort(ofBatch: batch, limit: limit) } }
     }
 
-    func isSlow(unit: ArraySlice<UInt8>) -> Bool { effort(ofUnit: unit) >= context.settings.slowElements }
+    func isSlow(batch: ArraySlice<UInt8>) -> Bool { effort(ofBatch: batch) >= context.settings.slowElements }
 
     func begin(slow work: SlowCommand.Work) {
         assert(!slow.isBusy, "one slow command at a time")
@@ -109,7 +109,7 @@ extension KeyOwner {
 
     func beginSlowRead() {
         guard !slow.reads.isEmpty else { return }
-        let (applied, areWritesWaiting) = (withKeys { $0.applied }, hasBatch || hasQueued)
+        let (applied, areWritesWaiting) = (withKeys { $0.applied }, hasOpenEntry || hasQueued)
         while let read = slow.takeRead(applied: applied, areWritesWaiting: areWritesWaiting) {
             if let time = admit(read) { begin(slow: .read(read, at: time)) }
         }

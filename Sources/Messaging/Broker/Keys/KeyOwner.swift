@@ -20,14 +20,14 @@ final class KeyOwner: Owner {
         var asker: Asker
         var deadline = Instant.distantFuture
         var relay: RelayID
-        var unit: ArraySlice<UInt8>
+        var batch: ArraySlice<UInt8>
         /// The time that the log has to reach first. See `ReadClock`.
         var awaitedTime: Timestamp?
     }
 
     /// The keys of the partition.
     var state: KeyPartition
-    private var batch: KeyBatchWriter?
+    private var openEntry: KeyEntryWriter?
     private var reads = ConfirmedReads<Read>()
     private var readClock = ReadClock()
     private var publisher: KeyPublisher
@@ -56,7 +56,7 @@ final class KeyOwner: Owner {
     private var isExpiring = false
     /// The feature level that this leader has put into the log, and the term in which it did so.
     var raisedLevel: (term: Term, level: UInt16)?
-    var early = EarlyUnits()
+    var early = EarlyBatches()
     /// Relays that are to be forgotten by a command that is not applied yet.
     private var forgotten: [RelayID] = []
     /// The nodes whose clients cache keys.
@@ -85,12 +85,12 @@ final class KeyOwner: Owner {
         let newCategories = categories(forLevel: state.keyspace.level)
         guard !isBegun || newLimit != nil || newCategories != nil || answersAhead else { return nil }
         // Uses the time of the newest entry, because a new cluster does not know its time yet.
-        var batch = KeyBatchWriter(timestamp: newestTime, chance: context.random.next())
-        if !isBegun { batch.begin(seed: context.random.next() | 1) }
-        if let newLimit { batch.memoryLimit(newLimit) }
-        if let newCategories { batch.categories(newCategories) }
-        if answersAhead { batch.takeOver() }
-        return batch.bytes
+        var writer = KeyEntryWriter(timestamp: newestTime, chance: context.random.next())
+        if !isBegun { writer.begin(seed: context.random.next() | 1) }
+        if let newLimit { writer.memoryLimit(newLimit) }
+        if let newCategories { writer.categories(newCategories) }
+        if answersAhead { writer.takeOver() }
+        return writer.bytes
     }
 
     override func settingsChanged() {
@@ -123,7 +123,7 @@ final class KeyOwner: Owner {
         estimate = (nil, 0)
         publisher.dropAll()
         reads = ConfirmedReads()
-        early = EarlyUnits()
+        early = EarlyBatches()
         // A relay repeats its request by itself. A hub's read is only known here, so it is passed on.
         for read in waiting { if case .hub = read.asker { refuse(read) } }
     }
@@ -139,33 +139,33 @@ final class KeyOwner: Owner {
 
     // MARK: Proposing
 
-    override var hasBatch: Bool { batch != nil }
+    override var hasOpenEntry: Bool { openEntry != nil }
 
-    override func takeBatch() -> [UInt8]? {
-        defer { batch = nil }
-        return batch.flatMap { $0.isEmpty ? nil : $0.bytes }
+    override func takeOpenEntry() -> [UInt8]? {
+        defer { openEntry = nil }
+        return openEntry.flatMap { $0.isEmpty ? nil : $0.bytes }
     }
 
     /// Adds commands to the entry that this turn proposes. It gets its time in `finish`.
-    func gather(_ add: (inout KeyBatchWriter) -> Void) {
-        if batch == nil { batch = newBatch(withKeys { $0.takeUses() }) }
-        add(&batch!)
-        if batch!.byteCount >= context.settings.batchBytes, let entry = takeBatch() { enqueue(entry) }
+    func gather(_ add: (inout KeyEntryWriter) -> Void) {
+        if openEntry == nil { openEntry = newEntry(withKeys { $0.takeUses() }) }
+        add(&openEntry!)
+        if openEntry!.byteCount >= context.settings.batchBytes, let entry = takeOpenEntry() { enqueue(entry) }
         replica.mark()
     }
 
-    private func newBatch(_ uses: [(database: Int, key: [UInt8])]) -> KeyBatchWriter {
-        var batch = KeyBatchWriter(timestamp: timeOfEntry(), chance: context.random.next())
-        if !uses.isEmpty { batch.uses(uses) }
-        return batch
+    private func newEntry(_ uses: [(database: Int, key: [UInt8])]) -> KeyEntryWriter {
+        var writer = KeyEntryWriter(timestamp: timeOfEntry(), chance: context.random.next())
+        if !uses.isEmpty { writer.uses(uses) }
+        return writer
     }
 
     override func writeEntry() { gather { $0.housekeeping() } }
 
     override func emptyEntry() -> [UInt8] {
-        var batch = newBatch([])
-        batch.housekeeping()
-        return batch.bytes
+        var writer = newEntry([])
+        writer.housekeeping()
+        return writer.bytes
     }
 
     override var entriesUnderWay: UInt64 { ahead == nil ? super.entriesUnderWay : UInt64(unwritten.count) }
@@ -174,11 +174,11 @@ final class KeyOwner: Owner {
 
     override func finish(_ entry: inout [UInt8]) -> [UInt8]? {
         guard isServing else { return nil }
-        if context.settings.planted != .stampOnArrival { KeyBatchWriter.setTime(timeOfEntry(), of: &entry) }
+        if context.settings.planted != .stampOnArrival { KeyEntryWriter.setTime(timeOfEntry(), of: &entry) }
         let limit = context.settings.slowElements
         let (length, effort) = withKeys { [entry] in $0.firstPart(ofEntry: entry, limit: limit) }
         estimate = (nil, effort)
-        return length < entry.count ? KeyBatchWriter.split(&entry, at: length, chance: context.random.next()) : nil
+        return length < entry.count ? KeyEntryWriter.split(&entry, at: length, chance: context.random.next()) : nil
     }
 
     override func proposed(_ index: LogIndex, _ data: [UInt8]) {
@@ -196,14 +196,14 @@ final class KeyOwner: Owner {
         // While no relay was known, no housekeeping entries were written. The pause must not look like a clock that
         // jumped.
         if !withState({ $0.remembersRelays }) { housekeepRelays() }
-        for (offset, unit) in message.commands.enumerated() {
-            context.busyNames.sample(unit: unit, partition)
+        for (offset, batch) in message.commands.enumerated() {
+            context.busyNames.sample(batch: batch, partition)
             gather {
-                $0.unit(
+                $0.batch(
                     relay: message.relay,
                     sequence: message.first + UInt64(offset),
                     acknowledgedBelow: message.acknowledgedBelow,
-                    unit
+                    batch
                 )
             }
         }
@@ -211,27 +211,27 @@ final class KeyOwner: Owner {
 
     /// Writes a unit to the log, applies it and returns its outcome, all within the call. Returns nil, and has not run
     /// it, if anything is under way that this unit would have to wait for or could share a write with.
-    func writeAlone(_ unit: [UInt8], from relay: KeyRelay, to log: any DirectLog) -> KeyOutcome? {
-        guard batch == nil, !hasQueued, ahead == nil, trackers.isEmpty, !replica.isDirty, context.hold == nil,
+    func writeAlone(_ batch: [UInt8], from relay: KeyRelay, to log: any DirectLog) -> KeyOutcome? {
+        guard openEntry == nil, !hasQueued, ahead == nil, trackers.isEmpty, !replica.isDirty, context.hold == nil,
             hasAgreedLevel, let sequence = relay.nextIfEmpty, withState({ $0.remembersRelays }), !isPaused
         else { return nil }
-        let effort = effort(ofUnit: unit[...])
+        let effort = effort(ofBatch: batch[...])
         // The reply to a script may have to wait for rooms on other shards or nodes.
         let hasAllRooms = context.settings.shards == 1 && context.peers.isEmpty
-        guard effort < context.settings.slowElements, hasAllRooms || !unit.withUnsafeBytes(KeyUnit.mayRunScript) else {
+        guard effort < context.settings.slowElements, hasAllRooms || !batch.withUnsafeBytes(KeyBatch.mayRunScript) else {
             return nil
         }
         let uses = withKeys { $0.takeUses() }
-        var batch = newBatch(uses)
-        batch.unit(relay: relay.id, sequence: sequence, acknowledgedBelow: sequence, unit[...])
-        guard let entry = replica.raft.entryAlone(batch.bytes), log.write(entry, of: replica.group) else {
+        var writer = newEntry(uses)
+        writer.batch(relay: relay.id, sequence: sequence, acknowledgedBelow: sequence, batch[...])
+        guard let entry = replica.raft.entryAlone(writer.bytes), log.write(entry, of: replica.group) else {
             if !uses.isEmpty { gather { $0.uses(uses) } }
             return nil
         }
         replica.raft.appendedAlone(entry)
         relay.skipDecided()
-        meter.count(1, bytes: unit.count)
-        context.busyNames.sample(unit: unit[...], partition)
+        meter.count(1, bytes: batch.count)
+        context.busyNames.sample(batch: batch[...], partition)
         context.counters.entriesProposed += 1
         replica.saver.noteApplied(bytes: entry.data.count)
         replica.saver.noteApplied(effort: effort)
@@ -422,8 +422,8 @@ final class KeyOwner: Owner {
     func tellChanges(by entry: [UInt8]) {
         guard !trackers.isEmpty, let changes = withKeys({ $0.takeChanges() }) else { return }
         var message = KeysChanged(partition: partition, changes: changes)
-        if let unit = KeyBatchWriter.onlyUnit(of: entry) {
-            message.author = KeysChanged.Author(relay: unit.relay, sequence: unit.sequence)
+        if let batch = KeyEntryWriter.onlyBatch(of: entry) {
+            message.author = KeysChanged.Author(relay: batch.relay, sequence: batch.sequence)
         }
         for node in trackers { context.send(.keysChanged(message), to: node) }
     }
@@ -440,7 +440,7 @@ final class KeyOwner: Owner {
         send(publisher.takeOverdue())
         // The entry for these reads may have got an earlier time, because the cluster's clock was corrected.
         if !readClock.waiting.isEmpty { advanceLogTime() }
-        if hasBatch { replica.mark() }
+        if hasOpenEntry { replica.mark() }
         if withState({ $0.remembersRelays }) { housekeepRelays() }
         let time = time
         if !isExpiring, withKeys({ $0.isDue(time) }) {
@@ -477,21 +477,21 @@ final class KeyOwner: Owner {
     // MARK: Reads
 
     /// Runs a read-only unit at once if no other node can have taken the keys over. Returns nil otherwise.
-    func readAtOnce(_ unit: [UInt8], from relay: RelayID, clock: (any DirectLog)?) -> KeyOutcome? {
-        guard !slow.isBusy, hasAgreedLevel, replica.raft.leadsAlone || holdsLease(clock), !isSlow(unit: unit[...])
+    func readAtOnce(_ batch: [UInt8], from relay: RelayID, clock: (any DirectLog)?) -> KeyOutcome? {
+        guard !slow.isBusy, hasAgreedLevel, replica.raft.leadsAlone || holdsLease(clock), !isSlow(batch: batch[...])
         else { return nil }
         let time = time
-        if unit.withUnsafeBytes({ unit in withKeys { readClock.mustWait(unit, at: time, &$0) } }) { return nil }
-        meter.count(1, bytes: unit.count)
-        context.busyNames.sample(unit: unit[...], partition)
-        return unit.withUnsafeBytes { unit in
+        if batch.withUnsafeBytes({ batch in withKeys { readClock.mustWait(batch, at: time, &$0) } }) { return nil }
+        meter.count(1, bytes: batch.count)
+        context.busyNames.sample(batch: batch[...], partition)
+        return batch.withUnsafeBytes { batch in
             withKeys { keys in
                 // Only a pipeline has several keys whose lookups could overlap.
-                if unit.count > 128, keys.isWorthProbing {
-                    keys.note(unit, in: &probes)
+                if batch.count > 128, keys.isWorthProbing {
+                    keys.note(batch, in: &probes)
                     keys.prefetch(&probes)
                 }
-                return try? keys.read(unit, from: relay, now: time)
+                return try? keys.read(batch, from: relay, now: time)
             }
         }
     }
@@ -505,7 +505,7 @@ final class KeyOwner: Owner {
 
     /// Answers the read once a majority has confirmed that this replica still leads.
     func take(_ read: Read) {
-        if read.unit.first == KeyUnit.Kind.part.rawValue { return reply(part(for: read), to: read.asker) }
+        if read.batch.first == KeyBatch.Kind.part.rawValue { return reply(part(for: read), to: read.asker) }
         if slow.isBusy || !slow.reads.isEmpty, slow.contains(read) { return }
         let pending = reads.count + early.reads.count + slow.reads.count + readClock.waiting.count
         guard pending < context.settings.pendingFetches else {
@@ -516,14 +516,14 @@ final class KeyOwner: Owner {
             return
         }
         let level = withKeys { $0.keyspace.level }
-        guard level == KeyCommands.all.newestLevel || KeyOwner.level(of: read.unit) <= level else {
+        guard level == KeyCommands.all.newestLevel || KeyOwner.level(of: read.batch) <= level else {
             var read = read
             // By then, a relay has asked again.
             read.deadline = min(read.deadline, now + context.settings.resendAfter)
             return early.reads.append(read)
         }
-        meter.count(1, bytes: read.unit.count)
-        context.busyNames.sample(unit: read.unit, partition)
+        meter.count(1, bytes: read.batch.count)
+        context.busyNames.sample(batch: read.batch, partition)
         // Reads of the same turn share one request to the majority.
         if reads.join(read) { return }
         guard reads.ask(read, &replica.raft) else { return refuse(read) }
@@ -542,7 +542,7 @@ final class KeyOwner: Owner {
     private func refuse(_ read: Read) {
         switch read.asker {
         case .relay(let node, let token): context.send(reply(.notOwner(nil), token), to: node)
-        case .hub(let hub, let token): context.relays[keys: partition]?.read(read.unit, hub: hub, token: token)
+        case .hub(let hub, let token): context.relays[keys: partition]?.read(read.batch, hub: hub, token: token)
         }
     }
 
@@ -575,7 +575,7 @@ final class KeyOwner: Owner {
             guard keys.isWorthProbing else { return rows.endIndex }
             var place = rows.startIndex
             while place < rows.endIndex, !probes.isFull {
-                rows[place].read.unit.withUnsafeBytes { keys.note($0, in: &probes) }
+                rows[place].read.batch.withUnsafeBytes { keys.note($0, in: &probes) }
                 place += 1
             }
             keys.prefetch(&probes)
@@ -598,14 +598,14 @@ final class KeyOwner: Owner {
     }
 
     /// Any entry that is not proposed yet will do.
-    private func advanceLogTime() { if !hasBatch, !hasQueued { gather { $0.expire() } } }
+    private func advanceLogTime() { if !hasOpenEntry, !hasQueued { gather { $0.expire() } } }
 
     private func run(_ read: Read) {
-        guard !isSlow(unit: read.unit) else { return slow.add(read, until: now + context.settings.requestTimeout) }
+        guard !isSlow(batch: read.batch) else { return slow.add(read, until: now + context.settings.requestTimeout) }
         guard let time = admit(read) else { return }
         // This node can decode what its own shim has encoded. A peer of another version may send a unit that it cannot
         // decode, and gets the outcome `.unknown`.
-        let outcome = read.unit.withUnsafeBytes { unit in withKeys { try? $0.read(unit, from: read.relay, now: time) } }
+        let outcome = read.batch.withUnsafeBytes { batch in withKeys { try? $0.read(batch, from: read.relay, now: time) } }
         reply(outcome ?? .unknown, to: read)
     }
 
@@ -615,9 +615,9 @@ final class KeyOwner: Owner {
             if keep(outcome, as: LongReplies.Name(relay: read.relay, isRead: true, number: token)) {
                 outcome = .unknown
             } else if !outcome.fitsFrame {
-                let unit = read.unit.withUnsafeBytes { try? KeyUnit(decoding: $0) }
+                let batch = read.batch.withUnsafeBytes { try? KeyBatch(decoding: $0) }
                 let text = "\(outcome.byteCount) bytes of replies are too many to pass between nodes at once"
-                outcome = .replied(KeyOwner.errors(unit?.items.count ?? 0, text))
+                outcome = .replied(KeyOwner.errors(batch?.items.count ?? 0, text))
             }
         }
         reply(outcome, to: read.asker)
@@ -626,7 +626,7 @@ final class KeyOwner: Owner {
     private func goesInParts(_ outcome: KeyOutcome, _ read: Read) -> Bool {
         guard outcome.byteCount > LongReplies.wholeReadBytes else { return false }
         return !outcome.fitsFrame
-            || context.control.featureLevel >= 3 && read.unit.first == KeyUnit.Kind.commands.rawValue
+            || context.control.featureLevel >= 3 && read.batch.first == KeyBatch.Kind.commands.rawValue
     }
 
     private func reply(_ outcome: KeyOutcome, to asker: Read.Asker) {
@@ -644,8 +644,8 @@ final class KeyOwner: Owner {
     }
 
     private func part(for read: Read) -> KeyOutcome {
-        let unit = read.unit.withUnsafeBytes { try? KeyUnit(decoding: $0) }
-        guard let tickets = unit?.tickets, tickets.count >= 2 else { return .unknown }
+        let batch = read.batch.withUnsafeBytes { try? KeyBatch(decoding: $0) }
+        guard let tickets = batch?.tickets, tickets.count >= 2 else { return .unknown }
         let name = LongReplies.Name(relay: read.relay, isRead: tickets[0] == 1, number: tickets[1])
         guard tickets.count >= 3 else {
             longReplies.remove(name)
@@ -659,8 +659,8 @@ final class KeyOwner: Owner {
     /// would copy that state.
     @inline(never)
     private func answerAsOwner(_ read: Read, confirmedAt index: LogIndex) -> KeyOutcome? {
-        switch read.unit.first {
-        case KeyUnit.Kind.replicas.rawValue:
+        switch read.batch.first {
+        case KeyBatch.Kind.replicas.rawValue:
             // With early answers, other replicas may lack writes that were already answered, so the owner reports none.
             guard ahead == nil else { return KeyOwner.number(0) }
             // The client asks again, and has to wait no longer than necessary.
@@ -669,7 +669,7 @@ final class KeyOwner: Owner {
             // since.
             let peers = replica.raft.status().peers
             return KeyOwner.number(peers.count { $0.id != context.settings.node && $0.match >= index })
-        case KeyUnit.Kind.handOver.rawValue:
+        case KeyBatch.Kind.handOver.rawValue:
             guard let target = context.successor(of: replica)?.id else { return KeyOwner.number(0) }
             replica.raft.transferLeadership(to: target)
             replica.mark()

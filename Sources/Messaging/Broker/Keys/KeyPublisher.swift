@@ -23,7 +23,7 @@ struct KeyPublisher {
     }
 
     /// A room without an owner holds up replies no longer than this.
-    private static let patience = Interval.seconds(1)
+    private static let timeout = Interval.seconds(1)
     /// The number of a request has the key partition above these bits.
     private static let serialBits: UInt64 = 44
 
@@ -78,7 +78,7 @@ struct KeyPublisher {
         lastRequest += 1
         let count = send(messages, RequestToken(session: .node, command: lastRequest))
         if !outcomes.isEmpty {
-            let deadline = context.now + KeyPublisher.patience
+            let deadline = context.now + KeyPublisher.timeout
             held[lastRequest] = Held(outcomes: outcomes, unconfirmed: count, deadline: deadline)
         }
         return others

@@ -9,15 +9,15 @@ import Primitives
 /// It also tracks the blocked commands (such as BLPOP) of this node's clients, which survive a change of owner.
 final class KeyRelay: Relay {
     private enum Question {
-        case read(unit: ArraySlice<UInt8>, hub: Int, RequestToken)
+        case read(batch: ArraySlice<UInt8>, hub: Int, RequestToken)
         /// Asks for the results of these blocked commands.
-        case poll(unit: ArraySlice<UInt8>, tickets: [UInt64])
+        case poll(batch: ArraySlice<UInt8>, tickets: [UInt64])
         /// Asks for the next part of replies that are too long for one message.
         case part(LongReplyParts, hub: Int, RequestToken)
 
         /// Repeating the request would move the keys a second time.
         var isSentOnce: Bool {
-            if case .read(let unit, _, _) = self { unit.first == KeyUnit.Kind.handOver.rawValue } else { false }
+            if case .read(let batch, _, _) = self { batch.first == KeyBatch.Kind.handOver.rawValue } else { false }
         }
     }
 
@@ -55,10 +55,10 @@ final class KeyRelay: Relay {
         // An owner that answers before a majority has the unit may have lost the greeting.
         if !hasSaidHello || context.settings.keyAck == .owner {
             hasSaidHello = true
-            var unit = KeyUnit(kind: .hello)
-            unit.node = context.settings.node.rawValue
-            unit.shard = UInt32(context.settings.shard)
-            append(unit)
+            var batch = KeyBatch(kind: .hello)
+            batch.node = context.settings.node.rawValue
+            batch.shard = UInt32(context.settings.shard)
+            append(batch)
         }
         nextPoll = now
         for token in requests.tokens {
@@ -76,9 +76,9 @@ final class KeyRelay: Relay {
         guard let question = requests[token] else { return }
         if case .part(let parts, let hub, let client) = question {
             // The next owner does not have the replies.
-            guard let unit = parts.read else { return fail(token, .timeout) }
+            guard let batch = parts.read else { return fail(token, .timeout) }
             requests.remove(token)
-            ask(.read(unit: unit, hub: hub, client))
+            ask(.read(batch: batch, hub: hub, client))
         } else if question.isSentOnce, requests.isSent(token) {
             fail(token, .timeout)
         } else {
@@ -97,7 +97,7 @@ final class KeyRelay: Relay {
             }
             for token in requests.tokens where !requests.isSent(token) { send(request: token) }
             if !served.isEmpty {
-                append(KeyUnit(kind: .done, tickets: served))
+                append(KeyBatch(kind: .done, tickets: served))
                 served.removeAll(keepingCapacity: true)
             }
             if nextPoll <= now { poll() }
@@ -108,24 +108,24 @@ final class KeyRelay: Relay {
     // MARK: Units
 
     /// Returns why a unit is not accepted, or nil if it is.
-    func refusal(ofUnit unit: ArraySlice<UInt8>) -> RequestError? {
-        if context.lacksMemory(partition), KeyUnit.takesMemory(unit) { return .noMemory }
-        return refusal(of: unit, isPaced: true)
+    func refusal(ofBatch batch: ArraySlice<UInt8>) -> RequestError? {
+        if context.lacksMemory(partition), KeyBatch.takesMemory(batch) { return .noMemory }
+        return refusal(of: batch, isPaced: true)
     }
 
-    override func freesSpace(_ unit: ArraySlice<UInt8>) -> Bool { !KeyUnit.takesMemory(unit) }
+    override func freesSpace(_ batch: ArraySlice<UInt8>) -> Bool { !KeyBatch.takesMemory(batch) }
 
     /// Sends a unit to the owner. Units run in the order of these calls.
-    func execute(_ unit: ArraySlice<UInt8>, hub: Int, token: RequestToken, deadline: Instant) {
-        if let refusal = refusal(ofUnit: unit) { return context.answer(token, .failure(refusal), to: hub) }
-        append(CommandStream.Command(bytes: unit, hub: hub, token: token, deadline: deadline))
+    func execute(_ batch: ArraySlice<UInt8>, hub: Int, token: RequestToken, deadline: Instant) {
+        if let refusal = refusal(ofBatch: batch) { return context.answer(token, .failure(refusal), to: hub) }
+        append(CommandStream.Command(bytes: batch, hub: hub, token: token, deadline: deadline))
     }
 
     /// Sends a unit of the relay itself, whose outcome nobody needs.
-    private func append(_ unit: KeyUnit) {
+    private func append(_ batch: KeyBatch) {
         append(
             CommandStream.Command(
-                bytes: unit.encoded()[...],
+                bytes: batch.encoded()[...],
                 hub: context.settings.shard,
                 token: .nobody,
                 deadline: .distantFuture,
@@ -159,11 +159,11 @@ final class KeyRelay: Relay {
     // MARK: Reads
 
     /// Asks the owner to run a read-only unit.
-    func read(_ unit: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
+    func read(_ batch: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
         if isDegraded || requests.count >= context.settings.pendingFetches {
             return context.answer(token, .failure(isDegraded ? .noQuorum : .busy), to: hub)
         }
-        ask(.read(unit: unit, hub: hub, token))
+        ask(.read(batch: batch, hub: hub, token))
     }
 
     /// Sends a request to the owner as soon as there is one, and repeats it until it is answered.
@@ -174,17 +174,17 @@ final class KeyRelay: Relay {
     private func send(request token: UInt64) {
         guard let question = requests[token], owner != nil else { return }
         // The next tick tries again.
-        if case .read(let unit, _, _) = question, unit.count >= PeerMessage.bulkBytes, isLinkFull { return }
+        if case .read(let batch, _, _) = question, batch.count >= PeerMessage.bulkBytes, isLinkFull { return }
         requests.noteSent(token, at: now)
         switch question {
-        case .read(let unit, _, _), .poll(let unit, _): sendToOwner(unit, token)
+        case .read(let batch, _, _), .poll(let batch, _): sendToOwner(batch, token)
         case .part(let parts, _, _): sendToOwner(parts.request, token)
         }
     }
 
-    private func sendToOwner(_ unit: ArraySlice<UInt8>, _ token: UInt64) {
+    private func sendToOwner(_ batch: ArraySlice<UInt8>, _ token: UInt64) {
         guard let owner else { return }
-        context.send(.keyRead(KeyRead(partition: partition, token: token, relay: id, unit: unit)), to: owner)
+        context.send(.keyRead(KeyRead(partition: partition, token: token, relay: id, batch: batch)), to: owner)
     }
 
     func receive(_ reply: KeyReadReply, from node: NodeID) {
@@ -197,9 +197,9 @@ final class KeyRelay: Relay {
         if case .busy = reply.status { return requests.noteUnsent(reply.token) }
         requests.remove(reply.token)
         switch (question, reply.status) {
-        case (.read(let unit, let hub, let token), .ok(.unknown)) where fetchesParts:
+        case (.read(let batch, let hub, let token), .ok(.unknown)) where fetchesParts:
             let name = LongReplies.Name(relay: id, isRead: true, number: reply.token)
-            ask(.part(LongReplyParts(name, read: unit, featureLevel: context.control.featureLevel), hub: hub, token))
+            ask(.part(LongReplyParts(name, read: batch, featureLevel: context.control.featureLevel), hub: hub, token))
         case (.read(_, let hub, let token), .ok(let outcome)): context.answer(token, .success(outcome), to: hub)
         case (.read(_, let hub, let token), _): context.answer(token, .failure(.busy), to: hub)
         case (.part(let parts, let hub, let token), .ok(.replied(let bytes))):
@@ -269,9 +269,9 @@ final class KeyRelay: Relay {
 
     /// Notes the ticket of a unit whose last command has blocked.
     private func noteWait(_ command: CommandStream.Command) {
-        let unit = command.bytes.withUnsafeBytes { try? KeyUnit(decoding: $0) }
-        assert(unit.map { $0.ticket != 0 } ?? false, "a command without a ticket has blocked")
-        guard let ticket = unit?.ticket, cancelled.remove(ticket) == nil else { return }
+        let batch = command.bytes.withUnsafeBytes { try? KeyBatch(decoding: $0) }
+        assert(batch.map { $0.ticket != 0 } ?? false, "a command without a ticket has blocked")
+        guard let ticket = batch?.ticket, cancelled.remove(ticket) == nil else { return }
         waits[ticket] = command.hub
     }
 
@@ -290,7 +290,7 @@ final class KeyRelay: Relay {
     func cancel(ticket: UInt64) {
         if waits.removeValue(forKey: ticket) == nil { cancelled.insert(ticket) }
         // Sent behind the unit that may block, so that the command ends in either case.
-        append(KeyUnit(kind: .cancel, tickets: [ticket]))
+        append(KeyBatch(kind: .cancel, tickets: [ticket]))
     }
 
     /// Asks for the results of all blocked commands, because an answer may have been lost with its owner.
@@ -300,7 +300,7 @@ final class KeyRelay: Relay {
         if isStreamEmpty { cancelled.removeAll() }
         guard !waits.isEmpty else { return }
         let tickets = Array(waits.keys.sorted().prefix(4096))
-        ask(.poll(unit: KeyUnit(kind: .poll, tickets: tickets).encoded()[...], tickets: tickets))
+        ask(.poll(batch: KeyBatch(kind: .poll, tickets: tickets).encoded()[...], tickets: tickets))
     }
 
     private func polled(_ tickets: [UInt64], _ bytes: [UInt8]) {

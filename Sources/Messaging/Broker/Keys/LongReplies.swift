@@ -27,7 +27,7 @@ struct LongReplies {
     static let wholeReadBytes = 4 << 20
     static let byteLimit = 1 << 30
     /// Replies that nobody has asked for during this time are dropped. Their relay is gone.
-    static let patience = Interval.seconds(10)
+    static let timeout = Interval.seconds(10)
 
     private var rows: [Name: Row] = [:]
     private var byteCount = 0
@@ -61,7 +61,7 @@ struct LongReplies {
 
     mutating func expire(at now: Instant) {
         guard !rows.isEmpty else { return }
-        for (name, row) in rows where now - row.usedAt > LongReplies.patience { remove(name) }
+        for (name, row) in rows where now - row.usedAt > LongReplies.timeout { remove(name) }
     }
 }
 
@@ -80,12 +80,12 @@ final class LongReplyParts {
     }
 
     /// The unit that asks for the next part.
-    var request: ArraySlice<UInt8> { unit([UInt64(bytes.count)] + (isSized ? [1] : [])) }
+    var request: ArraySlice<UInt8> { batch([UInt64(bytes.count)] + (isSized ? [1] : [])) }
     /// The unit that lets the owner forget the replies.
-    var release: ArraySlice<UInt8> { unit([]) }
+    var release: ArraySlice<UInt8> { batch([]) }
 
-    private func unit(_ tickets: [UInt64]) -> ArraySlice<UInt8> {
-        KeyUnit(kind: .part, tickets: [name.isRead ? 1 : 0, name.number] + tickets).encoded()[...]
+    private func batch(_ tickets: [UInt64]) -> ArraySlice<UInt8> {
+        KeyBatch(kind: .part, tickets: [name.isRead ? 1 : 0, name.number] + tickets).encoded()[...]
     }
 
     /// Returns true if this was the last part.

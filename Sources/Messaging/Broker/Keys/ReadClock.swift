@@ -10,15 +10,15 @@ struct ReadClock {
     /// Oldest first.
     private(set) var waiting: [KeyOwner.Read] = []
 
-    mutating func mustWait(_ unit: UnsafeRawBufferPointer, at time: Timestamp, _ keys: inout KeyPartition) -> Bool {
-        horizon.isCrossed(by: unit, at: time, in: &keys)
+    mutating func mustWait(_ batch: UnsafeRawBufferPointer, at time: Timestamp, _ keys: inout KeyPartition) -> Bool {
+        horizon.isCrossed(by: batch, at: time, in: &keys)
     }
 
     /// Returns the time at which the read runs, or nil if it has begun to wait.
     mutating func admit(_ read: KeyOwner.Read, at time: Timestamp, until deadline: Instant, _ keys: inout KeyPartition)
         -> Timestamp?
     {
-        guard read.unit.withUnsafeBytes({ mustWait($0, at: time, &keys) }) else { return time }
+        guard read.batch.withUnsafeBytes({ mustWait($0, at: time, &keys) }) else { return time }
         // A read waits once at most, however many keys expire in the meantime.
         if read.awaitedTime != nil { return keys.now }
         var read = read

@@ -41,7 +41,7 @@ package final class SlowCommand: @unchecked Sendable {
             case .committed(let entry): try keys.apply(index: entry.index, data: entry.data, into: &effects)
             case .ahead(let index, let data): try keys.apply(index: index, data: data, into: &effects)
             case .read(let read, let time):
-                outcome = read.unit.withUnsafeBytes { try? keys.read($0, from: read.relay, now: time) } ?? .unknown
+                outcome = read.batch.withUnsafeBytes { try? keys.read($0, from: read.relay, now: time) } ?? .unknown
             }
         } catch {
             failure = error

@@ -55,8 +55,9 @@ package struct Introduction: Equatable, Sendable {
 ///   cluster. Example: three nodes were tried out one by one, and are then started as a cluster.
 /// - A copy that an operator has declared a move needs only a majority, none of which knows its original or a later
 ///   state of it.
-/// - A disk that was restored block by block looks like the original, but other members know better (`DiskMark`). If
-///   one of them says so, the directory counts as a copy. After a start of its machine, a node waits a moment for them.
+/// - A disk that was restored block by block looks like the original, but other members know better (`DiskWatermark`).
+///   If one of them says so, the directory counts as a copy. After a start of its machine, a node waits a moment for
+///   them.
 package struct ClusterSearch: Sendable {
     package enum Situation: Equatable, Sendable {
         /// The directory is empty.
@@ -106,10 +107,10 @@ package struct ClusterSearch: Sendable {
     private static let lingering = Interval.seconds(4)
 
     /// How long a node that was alone waits for answers.
-    package static let patience = Interval.seconds(1)
+    package static let timeout = Interval.seconds(1)
 
     /// How long a member waits for the others after a start of its machine. They dial it once a second.
-    package static let witnessesPatience = Interval.seconds(2)
+    package static let witnessTimeout = Interval.seconds(2)
 
     /// - Parameter hasRebooted: the machine was started since the node last ran.
     package init(
@@ -125,8 +126,8 @@ package struct ClusterSearch: Sendable {
         self.listed = listed.filter { $0 != name }
         own = (name, node)
         self.cluster = cluster
-        deadline = now + ClusterSearch.patience
-        witnessesDeadline = hasRebooted ? now + ClusterSearch.witnessesPatience : now
+        deadline = now + ClusterSearch.timeout
+        witnessesDeadline = hasRebooted ? now + ClusterSearch.witnessTimeout : now
     }
 
     /// What this node says about itself meanwhile.
@@ -159,7 +160,7 @@ package struct ClusterSearch: Sendable {
     /// An operator says that the copy is complete, and that its original is off. Members that are up get a moment to
     /// object.
     package mutating func declareMove(at now: Instant) {
-        moveDeadline = moveDeadline ?? now + ClusterSearch.witnessesPatience
+        moveDeadline = moveDeadline ?? now + ClusterSearch.witnessTimeout
     }
 
     /// Another node has refused a link.

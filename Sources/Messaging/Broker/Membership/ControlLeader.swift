@@ -170,7 +170,7 @@ final class ControlLeader {
     // MARK: Settings
 
     /// How long members have to say what is in their files before the first agreement.
-    private static let patience = Interval.seconds(5)
+    private static let timeout = Interval.seconds(5)
 
     func receive(_ word: SharedSettings, from node: NodeID) {
         words[node] = word
@@ -184,7 +184,7 @@ final class ControlLeader {
         guard control.featureLevel >= 3, counted != members else { return false }
         words = words.filter { members.contains($0.key) }
         words[settings.node] = settings.shared
-        if control.agreed == nil, now - begunAt < ControlLeader.patience,
+        if control.agreed == nil, now - begunAt < ControlLeader.timeout,
             !members.allSatisfy({ words[$0] != nil || !context.isReachable($0) })
         {
             return false

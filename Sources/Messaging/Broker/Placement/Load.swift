@@ -116,7 +116,7 @@ struct BusyNames {
     /// One publish in this many is counted.
     static let publishSampling = 8
     /// One unit of Redis commands in this many is decoded for its keys.
-    static let unitSampling = 64
+    static let batchSampling = 64
 
     private var names = FrequentNames()
     /// A separate generator, so that sampling does not influence other random decisions.
@@ -133,11 +133,11 @@ struct BusyNames {
     }
 
     /// Counts the keys of a unit if it is drawn as a sample.
-    mutating func sample(unit: ArraySlice<UInt8>, _ partition: PartitionID) {
-        guard random.next() % UInt64(BusyNames.unitSampling) == 0,
-            let unit = unit.withUnsafeBytes({ try? KeyUnit(decoding: $0) })
+    mutating func sample(batch: ArraySlice<UInt8>, _ partition: PartitionID) {
+        guard random.next() % UInt64(BusyNames.batchSampling) == 0,
+            let batch = batch.withUnsafeBytes({ try? KeyBatch(decoding: $0) })
         else { return }
-        for key in unit.namedKeys { names.count(key[...], partition, weight: BusyNames.unitSampling) }
+        for key in batch.namedKeys { names.count(key[...], partition, weight: BusyNames.batchSampling) }
     }
 
     mutating func turn(after interval: Interval) { busiest = names.turn(after: interval) }

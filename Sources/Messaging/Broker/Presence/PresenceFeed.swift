@@ -26,10 +26,10 @@ struct PresenceFeed<Item: PresenceItem> {
         if isPressing { self.isPressing = true }
     }
 
-    /// Returns the batch to send now: the next one, or the last one again if it was not noted within `patience`.
-    mutating func batch(at now: Instant, patience: Interval) -> (number: UInt64, items: [Item])? {
+    /// Returns the batch to send now: the next one, or the last one again if it was not noted within `timeout`.
+    mutating func batch(at now: Instant, timeout: Interval) -> (number: UInt64, items: [Item])? {
         if let (items, since) = underWay {
-            guard now - since >= patience else { return nil }
+            guard now - since >= timeout else { return nil }
             underWay = (items, now)
             return (lastSent, items)
         }

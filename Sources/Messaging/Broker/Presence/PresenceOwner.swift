@@ -100,12 +100,12 @@ final class PresenceOwner {
         guard line.callAt != nil || line.feed.count > 0 || line.feed.awaitsNote, context.isReachable(line.node) else {
             return
         }
-        let patience = context.settings.presenceResend
+        let timeout = context.settings.presenceResend
         if let due = line.callAt {
             guard due <= context.now else { return }
-            line.callAt = context.now + patience
+            line.callAt = context.now + timeout
             send(.call(line.call), line)
-        } else if let (number, news) = line.feed.batch(at: context.now, patience: patience) {
+        } else if let (number, news) = line.feed.batch(at: context.now, timeout: timeout) {
             send(.news(call: line.call, number: number, news), line)
         }
     }

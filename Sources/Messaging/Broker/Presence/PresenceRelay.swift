@@ -130,10 +130,10 @@ final class PresenceRelay {
 
     /// Sends what is due. Joins and leaves alone wait for a tick, so that they travel in batches.
     private func flush(isTick: Bool = false) {
-        let patience = context.settings.presenceResend
+        let timeout = context.settings.presenceResend
         guard let call, feed != nil else {
             guard helloAt <= context.now, relay.owner != nil, context.control.featureLevel >= 3 else { return }
-            helloAt = context.now + patience
+            helloAt = context.now + timeout
             return send(.hello)
         }
         // Questions follow all changes so far, so that a client finds itself in the room that it has just entered.
@@ -141,7 +141,7 @@ final class PresenceRelay {
             feed?.append(.question(token: token, query), isPressing: true)
         }
         guard isTick || feed?.isPressing == true,
-            let (number, reports) = feed?.batch(at: context.now, patience: patience)
+            let (number, reports) = feed?.batch(at: context.now, timeout: timeout)
         else { return }
         send(.reports(call: call, number: number, reports))
     }

@@ -7,11 +7,11 @@ extension Broker {
     /// Ends the doubt about logs that have caught up, and reports when the last one has. Called with every Raft tick.
     func settleDoubt() {
         guard context.doubt != .none, placement != nil, now - begunAt >= settings.ownersInterval else { return }
-        let isPatienceOver = context.doubt == .keys && now - begunAt >= settings.doubtPatience
+        let hasTimedOut = context.doubt == .keys && now - begunAt >= settings.doubtTimeout
         var isOver = true
         for replica in context.replicas.all where replica.raft.mayLackEnd {
             // The sync policy allows this loss, so a node that does not come back must not stop the others for ever.
-            if isPatienceOver, replica.raft.leader == nil {
+            if hasTimedOut, replica.raft.leader == nil {
                 replica.raft.markRepaired()
                 // Whoever is elected with this vote cannot know that it was in doubt.
                 if let partition = replica.group.partition { takenInDoubt.append((partition, now)) }

@@ -64,7 +64,7 @@ package struct RecoveryPlan: Equatable, Sendable {
         /// According to the most complete copy, or to the placement table if there is no copy.
         package var members: [NodeID]
         /// The most complete copy.
-        package var copy: SurvivingCopy?
+        package var copy: SurvivingReplica?
         /// The nodes with an intact copy, sorted.
         package var holders: [NodeID]
         package var outcome: Outcome
@@ -144,8 +144,8 @@ package struct RecoveryPlan: Equatable, Sendable {
     private static func mostComplete(
         _ group: GroupID,
         _ reports: [SurvivorReport]
-    ) -> (report: SurvivorReport, copy: SurvivingCopy)? {
-        var best: (report: SurvivorReport, copy: SurvivingCopy)?
+    ) -> (report: SurvivorReport, copy: SurvivingReplica)? {
+        var best: (report: SurvivorReport, copy: SurvivingReplica)?
         for report in reports {
             guard let copy = report.copies.first(where: { $0.group == group && $0.isSound }) else { continue }
             if best.map({ $0.copy.isLessComplete(than: copy) }) ?? true { best = (report, copy) }
@@ -207,7 +207,7 @@ package struct RecoveryPlan: Equatable, Sendable {
         }
         // Clients hold no positions in keys, so there is no epoch to renew.
         guard Int(partition.rawValue) < control.partitions else { return nil }
-        var batch = CommandBatchWriter(timestamp: time)
+        var batch = RoomEntryWriter(timestamp: time)
         batch.recover(epochSeed: random.next() | 1)
         return batch.bytes
     }

@@ -8,7 +8,7 @@ import Primitives
 /// comparison is with what was found.
 package struct StartHistory: Sendable {
     /// Oldest first. `record` is the last one that the start found. The last row is the running process.
-    private var starts: [DiskMark] = []
+    private var starts: [DiskWatermark] = []
     /// Starts up to this number that have no row prove nothing: they are too old, or their loss is dealt with.
     private var settled: UInt64 = 0
     /// The running process does not rely on the ends of its logs. Not saved.
@@ -26,7 +26,7 @@ package struct StartHistory: Sendable {
     package func number(after last: UInt64) -> UInt64 { max(last, settled) + 1 }
 
     /// A process begins, and has found the records up to `start.record`.
-    package mutating func begin(_ start: DiskMark) {
+    package mutating func begin(_ start: DiskWatermark) {
         isDistrusted = false
         starts.append(start)
         if starts.count > StartHistory.startsMax { settled = max(settled, starts.removeFirst().start) }
@@ -42,7 +42,7 @@ package struct StartHistory: Sendable {
 
     /// Takes the last mark of this node that a peer knows. Returns what the disk lacks, or nil if there is nothing to
     /// do.
-    package mutating func compare(_ known: DiskMark) -> String? {
+    package mutating func compare(_ known: DiskWatermark) -> String? {
         highestKnown = max(highestKnown, known.start)
         if isDistrusted {
             settled = max(settled, known.start)
@@ -61,7 +61,7 @@ package struct StartHistory: Sendable {
         guard format == StartHistory.format else { throw .unknown(field: "starts", value: UInt64(format)) }
         settled = try reader.readVarint()
         for _ in 0..<(try reader.readCount(limit: StartHistory.startsMax, "starts")) {
-            starts.append(try DiskMark(from: &reader))
+            starts.append(try DiskWatermark(from: &reader))
         }
     }
 

@@ -3,7 +3,7 @@ import Primitives
 import Raft
 
 /// The copy of one group on a surviving node's disk.
-package struct SurvivingCopy: Equatable, Sendable {
+package struct SurvivingReplica: Equatable, Sendable {
     package var group: GroupID
     /// Part of the log is damaged, or the replica was removed, so the group cannot continue from this copy.
     package var isFaulty: Bool
@@ -38,14 +38,14 @@ package struct SurvivingCopy: Equatable, Sendable {
     var isSound: Bool { !isFaulty && lastIndex > 0 }
 
     /// Raft's order of logs (5.4.1).
-    func isLessComplete(than other: SurvivingCopy) -> Bool {
+    func isLessComplete(than other: SurvivingReplica) -> Bool {
         (lastTerm, lastIndex) < (other.lastTerm, other.lastIndex)
     }
 }
 
 /// Reads one group's log from its snapshot to the end.
 package struct CopyReader: Sendable {
-    package private(set) var copy: SurvivingCopy
+    package private(set) var copy: SurvivingReplica
     /// The control group's state after the entries that were read.
     package private(set) var control = ControlState()
     /// The next entry to read. It is above `copy.lastIndex` at the end of the log.
@@ -54,7 +54,7 @@ package struct CopyReader: Sendable {
     /// - Parameter base: the members before the log's first entry. Ignored if there is a snapshot.
     package init(_ group: GroupID, _ restored: RestoredReplica, base: Membership) throws(DecodeError) {
         let log = RaftLog(restored)
-        copy = SurvivingCopy(
+        copy = SurvivingReplica(
             group: group,
             isFaulty: restored.isFaulty,
             memberships: [restored.snapshot?.membership ?? base],
@@ -98,12 +98,12 @@ package struct SurvivorReport: Equatable, Sendable {
     /// The control group's state at the end of this node's log.
     package var control: ControlState
     /// Sorted by group.
-    package var copies: [SurvivingCopy]
+    package var copies: [SurvivingReplica]
     /// The directory is a copy, or was restored: it may lack what the node acknowledged last. Then a majority of such
     /// copies does not prove that a group has everything.
     package var isDoubtful = false
 
-    package init(cluster: String, node: NodeID, name: String, control: ControlState, copies: [SurvivingCopy]) {
+    package init(cluster: String, node: NodeID, name: String, control: ControlState, copies: [SurvivingReplica]) {
         self.cluster = cluster
         self.node = node
         self.name = name
@@ -152,7 +152,7 @@ package struct SurvivorReport: Equatable, Sendable {
             let node = NodeID(try reader.read(UInt64.self))
             let name = try reader.readString(limit: 255, "node name")
             let control = try ControlState(snapshot: try reader.readBytes(limit: reader.remaining, "control state"))
-            var copies: [SurvivingCopy] = []
+            var copies: [SurvivingReplica] = []
             for _ in 0..<(try reader.readCount(limit: 1 << 16, "copies")) {
                 let number = try reader.readCount(limit: Int(UInt32.max), "group")
                 let isFaulty = try reader.readByte() != 0
@@ -161,7 +161,7 @@ package struct SurvivorReport: Equatable, Sendable {
                     memberships.append(try reader.readMembership())
                 }
                 copies.append(
-                    SurvivingCopy(
+                    SurvivingReplica(
                         group: GroupID(rawValue: UInt32(number)),
                         isFaulty: isFaulty,
                         memberships: memberships,

@@ -79,14 +79,14 @@ struct RoomEndings {
         at now: Instant,
         _ settings: BrokerSettings
     ) -> (commands: [Command], visited: Int) {
-        let patience = settings.vacancy.nanoseconds / 1_000_000
-        let since = isPressing ? time : time - min(time, patience)
+        let timeout = settings.vacancy.nanoseconds / 1_000_000
+        let since = isPressing ? time : time - min(time, timeout)
         var names = state.vacantRooms(since: since, limit: RoomEndings.most)
         if isPressing { names += state.overdueRooms(at: time, limit: RoomEndings.most) }
         var over: [RoomName] = []
         for name in names {
             if audience.hasListeners(name) {
-                state.delayVacancy(of: name, until: time + patience)
+                state.delayVacancy(of: name, until: time + timeout)
             } else {
                 over.append(name)
             }

@@ -19,7 +19,7 @@ final class RoomOwner: Owner {
     private(set) var presence: PresenceOwner?
     /// Nil until the cluster knows tables.
     private var tables: TableKeeper?
-    private var batch: CommandBatchWriter?
+    private var batch: RoomEntryWriter?
     private var reads = ConfirmedReads<(read: Read, node: NodeID)>()
     var histories = HistoryReads()
     private var failures = RecentFailures()
@@ -64,7 +64,7 @@ final class RoomOwner: Owner {
 
     override func configuration() -> [UInt8]? {
         guard !isBegun || state.namespaces != context.shared.namespaces else { return nil }
-        var batch = CommandBatchWriter(timestamp: newestTime)
+        var batch = RoomEntryWriter(timestamp: newestTime)
         batch.configure(context.shared.namespaces, epochSeed: context.random.next() | 1)
         if replica.raft.leadsInDoubt {
             outdated = (replica.raft.term, state.epochSeed)
@@ -111,33 +111,33 @@ final class RoomOwner: Owner {
 
     // MARK: Proposing
 
-    override var hasBatch: Bool { batch != nil }
+    override var hasOpenEntry: Bool { batch != nil }
 
-    override func takeBatch() -> [UInt8]? {
+    override func takeOpenEntry() -> [UInt8]? {
         defer { batch = nil }
         return batch.flatMap { $0.isEmpty ? nil : $0.bytes }
     }
 
     /// Adds commands to the entry that this turn will propose.
-    func gather(_ add: (inout CommandBatchWriter) -> Void) {
+    func gather(_ add: (inout RoomEntryWriter) -> Void) {
         closeOldBatch()
-        if batch == nil { batch = CommandBatchWriter(timestamp: timeOfEntry()) }
+        if batch == nil { batch = RoomEntryWriter(timestamp: timeOfEntry()) }
         add(&batch!)
-        if batch!.byteCount >= context.settings.batchBytes, let entry = takeBatch() { enqueue(entry) }
+        if batch!.byteCount >= context.settings.batchBytes, let entry = takeOpenEntry() { enqueue(entry) }
         replica.mark()
     }
 
     override func writeEntry() { gather(addEmptyCommand) }
 
     override func emptyEntry() -> [UInt8] {
-        var batch = CommandBatchWriter(timestamp: timeOfEntry())
+        var batch = RoomEntryWriter(timestamp: timeOfEntry())
         addEmptyCommand(to: &batch)
         return batch.bytes
     }
 
     private var expiresInSteps: Bool { context.control.featureLevel >= 4 }
 
-    private func addEmptyCommand(to batch: inout CommandBatchWriter) {
+    private func addEmptyCommand(to batch: inout RoomEntryWriter) {
         if expiresInSteps { batch.expire(slots: []) } else { batch.housekeeping() }
     }
 
@@ -285,7 +285,7 @@ final class RoomOwner: Owner {
 
     private func keepTables() {
         guard let tables else {
-            if context.hub.takesOrders { tables = TableKeeper(partition, context) }
+            if context.hub.acceptsOperations { tables = TableKeeper(partition, context) }
             return
         }
         guard tables.hasOwnTables || withState({ $0.nextKeyExpiry }) ?? .max <= time else { return }

@@ -180,7 +180,7 @@ final class RoomRelay: Relay {
         append(command)
     }
 
-    override func freesSpace(_ command: ArraySlice<UInt8>) -> Bool { RoomOrder.onlyRemoves(command) }
+    override func freesSpace(_ command: ArraySlice<UInt8>) -> Bool { RoomOperation.onlyRemoves(command) }
 
     override func fail(_ command: CommandStream.Command, _ error: RequestError) {
         context.tell(
@@ -583,7 +583,7 @@ final class RoomRelay: Relay {
     /// These commands never time out, so each of them is decided once however long the owner is away.
     private func feedLifecycle() {
         context.counters.visitsDropped = lifecycle?.dropped ?? 0
-        guard context.hub.takesOrders, refusal(of: []) == nil else { return }
+        guard context.hub.acceptsOperations, refusal(of: []) == nil else { return }
         let hub = RoomRelay.ownHub
         for request in lifecycle?.next(at: now) ?? [] {
             switch request {

@@ -228,8 +228,8 @@ package enum ShardMessage: Sendable {
     /// From Redis to a hub, until the cluster has taken over the rooms.
     case fromRedis(HubMessage)
     // From the shim to the relay of a key partition.
-    case keyUnit(hub: Int, RequestToken, PartitionID, unit: ArraySlice<UInt8>, deadline: Instant)
-    case keyRead(hub: Int, RequestToken, PartitionID, unit: ArraySlice<UInt8>)
+    case keyBatch(hub: Int, RequestToken, PartitionID, batch: ArraySlice<UInt8>, deadline: Instant)
+    case keyRead(hub: Int, RequestToken, PartitionID, batch: ArraySlice<UInt8>)
     case cancelWait(PartitionID, ticket: UInt64)
     case trackKeys(hub: Int, PartitionID, isOn: Bool)
     /// From a shard with mirrors to the relay of a key partition, and back.

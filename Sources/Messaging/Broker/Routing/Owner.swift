@@ -50,8 +50,8 @@ class Owner {
     func began() {}
     func ended() {}
     /// Returns the commands gathered for the next entry, and removes them.
-    func takeBatch() -> [UInt8]? { nil }
-    var hasBatch: Bool { false }
+    func takeOpenEntry() -> [UInt8]? { nil }
+    var hasOpenEntry: Bool { false }
     /// The number of entries under way, which delay the next one.
     var entriesUnderWay: UInt64 { replica.raft.uncommittedEntries() }
     /// True if no entry may be proposed for now.
@@ -82,7 +82,7 @@ class Owner {
     /// is written to the log first, because rooms take their epochs and retention from it. Returns false if the
     /// partition cannot be served yet.
     final func begin() -> Bool {
-        if queued.isEmpty, !hasBatch, term != replica.raft.term, let command = configuration() {
+        if queued.isEmpty, !hasOpenEntry, term != replica.raft.term, let command = configuration() {
             term = replica.raft.term
             queued.append(command)
             replica.mark()
@@ -99,7 +99,7 @@ class Owner {
     final func end() {
         isServing = false
         queued.removeAll()
-        _ = takeBatch()
+        _ = takeOpenEntry()
         streams = InboundStreams()
         meter = LoadMeter()
         ended()
@@ -122,13 +122,13 @@ class Owner {
     final func enqueue(_ entry: [UInt8]) { queued.append(entry) }
     final var hasQueued: Bool { !queued.isEmpty }
     /// The entry that will contain the last command gathered so far, unless Raft writes entries of its own first.
-    final var lastGatheredIndex: LogIndex { replica.raft.lastIndex + LogIndex(queued.count + (hasBatch ? 1 : 0)) }
+    final var lastGatheredIndex: LogIndex { replica.raft.lastIndex + LogIndex(queued.count + (hasOpenEntry ? 1 : 0)) }
 
     /// Call it before a command is gathered. An entry has the time of its first command, so it only takes further ones
     /// for a moment. Otherwise a message from the end of a disk's stall of 1 s would expire 1 s too early.
     final func closeOldBatch() {
-        if hasBatch, now - batchBegan <= Owner.gatheringTime { return }
-        if let entry = takeBatch() { enqueue(entry) }
+        if hasOpenEntry, now - batchBegan <= Owner.gatheringTime { return }
+        if let entry = takeOpenEntry() { enqueue(entry) }
         batchBegan = now
     }
 
@@ -137,9 +137,9 @@ class Owner {
     /// This is group commit at the level of the log: while enough entries are under way, commands gather for the next
     /// one. A busy partition therefore writes a few large entries, and an idle one writes each command at once.
     final func propose() {
-        guard hasBatch || !queued.isEmpty, context.hold == nil, !isPaused else { return }
+        guard hasOpenEntry || !queued.isEmpty, context.hold == nil, !isPaused else { return }
         if queued.isEmpty, entriesUnderWay >= context.settings.entriesInFlight { return }
-        if let batch = takeBatch() { queued.append(batch) }
+        if let batch = takeOpenEntry() { queued.append(batch) }
         while !isPaused, var data = queued.popFirst() {
             if let rest = finish(&data) { queued.prepend(rest) }
             switch replica.raft.propose(data) {

@@ -32,9 +32,9 @@ struct OwnerRequests<Question> {
     mutating func remove(_ token: UInt64) { rows[token] = nil }
 
     func isSent(_ token: UInt64) -> Bool { rows[token]?.sentAt != nil }
-    /// The request was sent more than `patience` ago and is not answered.
-    func isStale(_ token: UInt64, after patience: Interval, at now: Instant) -> Bool {
-        rows[token]?.sentAt.map { now - $0 > patience } ?? false
+    /// The request was sent more than `timeout` ago and is not answered.
+    func isStale(_ token: UInt64, after timeout: Interval, at now: Instant) -> Bool {
+        rows[token]?.sentAt.map { now - $0 > timeout } ?? false
     }
     func isOverdue(_ token: UInt64, at now: Instant) -> Bool { rows[token].map { $0.deadline <= now } ?? false }
 

@@ -29,7 +29,7 @@ final class SnapshotReceiver {
     /// old log gets into the new one.
     private(set) var isInstalling = false
     private var askedAt: Instant?
-    private static let patience = Interval.seconds(10)
+    private static let timeout = Interval.seconds(10)
 
     init(_ replica: Replica, _ context: ShardContext) {
         self.replica = replica
@@ -133,6 +133,6 @@ final class SnapshotReceiver {
         guard let transfer, !isInstalling else { return }
         // The sender no longer leads, or has given up the transfer.
         let isOver = replica.raft.leader.map { $0 != transfer.from } ?? false
-        if isOver || context.now - transfer.lastProgress > SnapshotReceiver.patience { self.transfer = nil }
+        if isOver || context.now - transfer.lastProgress > SnapshotReceiver.timeout { self.transfer = nil }
     }
 }

@@ -25,7 +25,7 @@ final class SnapshotSender {
         var end: UInt64 { UInt64(state.count) + (descriptor.index + 1 - firstEntry) }
 
         /// How long the follower may be silent. At the end, it writes and decodes everything before it answers.
-        var patience: Interval { .seconds(10 + UInt64(state.count >> 23)) }
+        var timeout: Interval { .seconds(10 + UInt64(state.count >> 23)) }
     }
 
     /// The replica owns this.
@@ -130,7 +130,7 @@ final class SnapshotSender {
                 transfers[node]?.lastProgress = context.now
                 send(to: node, from: offset)
             } else if let transfer = transfers[node], !transfer.isEncoding,
-                context.now - transfer.lastProgress > transfer.patience
+                context.now - transfer.lastProgress > transfer.timeout
             {
                 end(to: node, succeeded: false)
             }

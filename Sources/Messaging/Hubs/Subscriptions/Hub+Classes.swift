@@ -27,7 +27,7 @@ extension Hub {
     }
 
     /// How long sessions that are behind may delay a change, and how long clients have to subscribe again.
-    private static let patience = Interval.seconds(60)
+    private static let timeout = Interval.seconds(60)
 
     /// The cluster has agreed on other namespaces.
     package func follow(_ namespaces: NamespaceTable) {
@@ -41,7 +41,7 @@ extension Hub {
                 table[room].policy = policy
             } else {
                 let due = table[room].isStored ? now + settings.requestTimeout : now
-                classChanges.append(ClassChange(room: room, due: due, end: due + Hub.patience))
+                classChanges.append(ClassChange(room: room, due: due, end: due + Hub.timeout))
             }
         }
     }
@@ -67,7 +67,7 @@ extension Hub {
                 for slot in room.live {
                     renewals[Renewal(session: table.session(slot), room: room.name)] = position
                 }
-                renewalsEnd = now + Hub.patience
+                renewalsEnd = now + Hub.timeout
             }
             table[change.room].policy = policy
             reset(room.name)

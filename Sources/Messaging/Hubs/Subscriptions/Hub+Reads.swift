@@ -81,7 +81,7 @@ extension Hub {
     /// Stores the session's cursor at once, with these failed attempts unless it knows of later ones.
     /// Returns false if it has none, or below feature level 4.
     package func storeCursor(_ session: SessionID, _ room: HubRoomID, failures: FailedAttempts) -> Bool {
-        guard hasFeatureLevel4, table.isOpen(session), let row = table.row(session.slot, room),
+        guard tracksAuthorsAndAttempts, table.isOpen(session), let row = table.row(session.slot, room),
             table[session.slot, row].mode != .starting, let consumer = table[session.slot, row].consumer
         else { return false }
         consumer.details.failures = max(consumer.details.failures, failures)
@@ -95,7 +95,7 @@ extension Hub {
         let state = table[subscription.room]
         let position = Position(epoch: state.epoch, offset: offset ?? subscription.acknowledged)
         if consumer.details.failures.offset <= position.offset { consumer.details.failures = .zero }
-        let details = hasFeatureLevel4 ? consumer.details : CursorDetails()
+        let details = tracksAuthorsAndAttempts ? consumer.details : CursorDetails()
         let update = CursorUpdate(room: state.name, consumer: consumer.name, position: position, details: details)
         ask(.acknowledge(state.partition, update, isUrgent: isUrgent), state.partition)
     }
@@ -296,7 +296,7 @@ extension Hub {
         _ options: SubscribeOptions,
         _ error: RequestError
     ) {
-        guard options.patience != .endless else {
+        guard options.timeout != .endless else {
             table.wait(token, options, in: room)
             return
         }

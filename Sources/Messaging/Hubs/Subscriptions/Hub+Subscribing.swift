@@ -35,7 +35,7 @@ extension Hub {
     /// Begins the subscription once the room's live position is known, or fails it at the deadline.
     private func admit(_ token: RequestToken, _ room: HubRoomID, _ options: SubscribeOptions) {
         var options = options
-        switch options.patience {
+        switch options.timeout {
         case .brief: options.deadline = now + settings.subscribeTimeout
         case .usual: options.deadline = now + settings.requestTimeout
         case .endless: options.deadline = .distantFuture

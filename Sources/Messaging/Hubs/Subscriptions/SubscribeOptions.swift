@@ -21,15 +21,15 @@ package struct SubscribeOptions: Sendable {
     /// The subscription only begins once the room's owner has counted it.
     package var isCounted: Bool
     /// How long the start of the subscription may take.
-    package var patience: Patience
+    package var timeout: Timeout
     /// Replaces an existing subscription of the session to this room, instead of being refused.
     package var takesOver = false
     /// The last message of the session's former subscription, if the server has asked the client to renew it.
     var renewed: Position?
-    /// The deadline that follows from `patience`.
+    /// The deadline that follows from `timeout`.
     var deadline = Instant.distantFuture
 
-    package enum Patience: Sendable {
+    package enum Timeout: Sendable {
         /// `HubSettings.subscribeTimeout`.
         case brief
         /// `HubSettings.requestTimeout`.
@@ -44,10 +44,10 @@ package struct SubscribeOptions: Sendable {
         ackWindow: UInt32? = nil,
         consumer: [UInt8] = [],
         isCounted: Bool = false,
-        patience: Patience = .usual
+        timeout: Timeout = .usual
     ) {
         self.isCounted = isCounted
-        self.patience = patience
+        self.timeout = timeout
         self.recover = recover
         self.fromBeginning = fromBeginning
         self.ackWindow = ackWindow

@@ -18,9 +18,9 @@ extension Hub {
     /// A hub begins with `.cluster`. Another route must be set before its first session.
     package func follow(_ route: RoomRoute) {
         guard route != detour?.route ?? .cluster else { return }
-        var changed = detour ?? Detour(route: route)
+        var changed = detour ?? TakeoverRoute(route: route)
         changed.route = route
-        var steps: [Detour.Step] = []
+        var steps: [TakeoverRoute.Step] = []
         for room in table.roomSlots where table[room].subscribers > 0 {
             if table[room].isStored { table[room].isLive = false }
             steps += changed.place(table[room], isWanted: true, hub: settings.shard)
@@ -84,7 +84,7 @@ extension Hub {
         for step in detour?.expire(at: now) ?? [] { carryOut(step) }
     }
 
-    private func carryOut(_ step: Detour.Step) {
+    private func carryOut(_ step: TakeoverRoute.Step) {
         switch step {
         case .toRelay(let request, let partition): requests.append((settings.map.shard(of: partition), request))
         case .toRedis(let request): detourWork.requests.append(request)

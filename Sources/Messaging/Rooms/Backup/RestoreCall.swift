@@ -6,7 +6,7 @@ package enum RestoreCall: Equatable, Sendable {
     case history(RoomName, after: UInt64, limit: Int)
     case scheduled(RoomName, after: SchedulePlace)
     case publish([PublishCommand])
-    case order([RoomOrder])
+    case operation([RoomOperation])
 
     /// The most commands in one call.
     package static let commandLimit = 256
@@ -27,7 +27,7 @@ package enum RestoreCall: Equatable, Sendable {
         case .history(let room, let after, let limit): write(0, room, after, UInt64(limit))
         case .scheduled(let room, let place): write(1, room, place.due, place.serial)
         case .publish(let commands): write(2, commands: commands.map { $0.encoded() })
-        case .order(let orders): write(3, commands: orders.map { $0.encoded() })
+        case .operation(let operations): write(3, commands: operations.map { $0.encoded() })
         }
         return writer.bytes
     }
@@ -46,7 +46,7 @@ package enum RestoreCall: Equatable, Sendable {
                     after: SchedulePlace(due: try reader.readVarint(), serial: try reader.readVarint())
                 )
             case 2: return .publish(try RestoreCall.readCommands(&reader, of: bytes))
-            case 3: return .order(try RestoreCall.readOrders(&reader))
+            case 3: return .operation(try RestoreCall.readOperations(&reader))
             case let tag: throw .unknown(field: "call", value: UInt64(tag))
             }
         }
@@ -67,16 +67,16 @@ package enum RestoreCall: Equatable, Sendable {
         return commands
     }
 
-    private static func readOrders(_ reader: inout ByteReader) throws(DecodeError) -> [RoomOrder] {
-        var orders: [RoomOrder] = []
+    private static func readOperations(_ reader: inout ByteReader) throws(DecodeError) -> [RoomOperation] {
+        var operations: [RoomOperation] = []
         for _ in 0..<(try reader.readCount(limit: commandLimit, "orders")) {
             let count = try reader.readCount(limit: reader.remaining, "order")
-            let order = try RoomOrder(decoding: try reader.readRaw(count: count))
-            guard case .schedule(_, let message, _) = order else { throw .malformed("order") }
+            let operation = try RoomOperation(decoding: try reader.readRaw(count: count))
+            guard case .schedule(_, let message, _) = operation else { throw .malformed("order") }
             _ = try MessageBody(decoding: message.body[...])
-            orders.append(order)
+            operations.append(operation)
         }
-        return orders
+        return operations
     }
 }
 
@@ -90,7 +90,7 @@ package struct RestoreAnswer: Equatable, Sendable {
     /// For `scheduled`: a page of ids, and where the next one begins.
     package var scheduledIDs: [[UInt8]] = []
     package var next: SchedulePlace?
-    /// For `publish` and `order`.
+    /// For `publish` and `operation`.
     package var outcomes: [PublishOutcome] = []
 
     package init() {}

@@ -105,7 +105,7 @@ package struct PublishCommand: Equatable, Sendable {
 /// Writes the data of a partition's log entry: all commands that the owner has gathered in one turn.
 ///
 /// Format: version u8 = 1, timestamp varint, then commands, each with a tag u8 and its fields.
-package struct CommandBatchWriter {
+package struct RoomEntryWriter {
     package static let version: UInt8 = 1
     package private(set) var writer: ByteWriter
     package private(set) var count = 0
@@ -132,7 +132,7 @@ package struct CommandBatchWriter {
     package init(timestamp: Timestamp) {
         self.timestamp = timestamp
         writer = ByteWriter(capacity: 512)
-        writer.write(CommandBatchWriter.version)
+        writer.write(RoomEntryWriter.version)
         writer.writeVarint(timestamp)
     }
 

@@ -25,7 +25,7 @@ struct CommandReader {
 
     /// Reads the entry's timestamp. Call this first.
     mutating func readTimestamp() throws(DecodeError) -> Timestamp {
-        guard try reader.readByte() == CommandBatchWriter.version else { throw .malformed("command batch version") }
+        guard try reader.readByte() == RoomEntryWriter.version else { throw .malformed("command batch version") }
         return try reader.readVarint()
     }
 
@@ -38,7 +38,7 @@ struct CommandReader {
             }
             guard !reader.isAtEnd else { return nil }
             let tag = try reader.readByte()
-            switch CommandBatchWriter.Tag(rawValue: tag) {
+            switch RoomEntryWriter.Tag(rawValue: tag) {
             case .publish:
                 _ = try reader.read(UInt64.self)
                 _ = try reader.readVarint()
@@ -53,7 +53,7 @@ struct CommandReader {
                     }
                     continue
                 }
-                if RoomOrder.isEncoded(in: bytes) { continue }
+                if RoomOperation.isEncoded(in: bytes) { continue }
                 defer { publishes += 1 }
                 return .publish(
                     ordinal: publishes,

@@ -143,7 +143,7 @@ package struct LogSweep: Sendable {
     }
 
     /// Writes the collected messages. The log below `index` is not needed any more once this is applied.
-    package func write(into batch: inout CommandBatchWriter, _ state: PartitionState) {
+    package func write(into batch: inout RoomEntryWriter, _ state: PartitionState) {
         var moved: [MovedRoom] = []
         for slot in state.logStarts.slots(upTo: index - 1, limit: .max) {
             let room = state.rooms[slot]

@@ -1,7 +1,8 @@
 /// Converts between the names of Pub/Sub channels, by which Redis clients know rooms, and the names of rooms.
 ///
 /// Without a prefix, both are the same. With the prefix `chat`, the channel `chat` is the room for broadcasts, and the
-/// channel `chat:lobby` is the room `lobby`. Other channels then belong to rooms that only Redis clients can reach.
+/// channel `chat:bootstrap` is the room `bootstrap`. Other channels then belong to rooms that only Redis clients can
+/// reach.
 package struct ChannelNames: Equatable, Sendable {
     /// The first byte of the names of rooms outside of the prefix. Other clients cannot use control characters.
     private static let outsideMark: UInt8 = 2

@@ -17,7 +17,7 @@ struct ScheduleReceipts: Sendable {
         guard !message.idempotencyKey.isEmpty else { return nil }
         var request = message
         request.author.limits = UserLimits()
-        return SHA1(RoomOrder.schedule(room, request, delay: delay).encoded()).first64Bits
+        return SHA1(RoomOperation.schedule(room, request, delay: delay).encoded()).first64Bits
     }
 
     subscript(fingerprint: UInt64) -> Timestamp? { answers[fingerprint] }

@@ -61,7 +61,7 @@ package struct PartitionState: Sendable {
     var relays = RelayStreams<PublishOutcome>()
     var schedule = Schedule()
     var receipts = ScheduleReceipts()
-    var tables = RoomTables()
+    var tables = KeyedRoomTables()
     /// Publishes in the retained log that were rejected, by log index and position among the entry's publishes.
     var rejected: Deque<Rejected> = []
 
@@ -150,7 +150,7 @@ package struct PartitionState: Sendable {
         guard !data.isEmpty else { return }
         let outcome = data.withUnsafeBytes { raw -> Result<Void, DecodeError> in
             do throws(DecodeError) {
-                try applyBatch(index, raw, data, &effects)
+                try applyCommands(index, raw, data, &effects)
                 return .success(())
             } catch {
                 return .failure(error)
@@ -165,7 +165,7 @@ package struct PartitionState: Sendable {
         applied = max(applied, index)
     }
 
-    private mutating func applyBatch(
+    private mutating func applyCommands(
         _ index: LogIndex,
         _ raw: UnsafeRawBufferPointer,
         _ data: [UInt8],
@@ -173,7 +173,7 @@ package struct PartitionState: Sendable {
     ) throws(DecodeError) {
         var reader = ByteReader(raw)
         let version = try reader.readByte()
-        guard version == CommandBatchWriter.version else {
+        guard version == RoomEntryWriter.version else {
             throw .unknown(field: "command batch version", value: UInt64(version))
         }
         now = max(now, try reader.readVarint())
@@ -182,7 +182,7 @@ package struct PartitionState: Sendable {
         var movedRuns: UInt32 = 0
         while !reader.isAtEnd {
             let tag = try reader.readByte()
-            switch CommandBatchWriter.Tag(rawValue: tag) {
+            switch RoomEntryWriter.Tag(rawValue: tag) {
             case .publish:
                 let relay = RelayID(rawValue: try reader.read())
                 let sequence = try reader.readVarint()
@@ -196,8 +196,8 @@ package struct PartitionState: Sendable {
                     if !part.publications.isEmpty { movedRuns += 1 }
                     continue
                 }
-                if RoomOrder.isEncoded(in: bytes) {
-                    applyOrder(try RoomOrder(decoding: bytes), relay, sequence, seen, &effects)
+                if RoomOperation.isEncoded(in: bytes) {
+                    applyOperation(try RoomOperation(decoding: bytes), relay, sequence, seen, &effects)
                     continue
                 }
                 let command = try PublishCommand(decoding: bytes, of: data[start..<(start + count)])
@@ -210,7 +210,7 @@ package struct PartitionState: Sendable {
                 applyChange(try PublishCommand(from: &reader, of: data), index, ordinal, &effects)
                 ordinal += 1
             case .cursors, .detailedCursors:
-                let hasDetails = tag == CommandBatchWriter.Tag.detailedCursors.rawValue
+                let hasDetails = tag == RoomEntryWriter.Tag.detailedCursors.rawValue
                 if hasDetails { adopt(PartitionState.identityFormat) }
                 let updates = try [CursorUpdate](from: &reader, hasDetails: hasDetails)
                 effects.append(.cursorsMoved(updates.count { applyCursor($0) }))

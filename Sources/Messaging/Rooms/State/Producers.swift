@@ -1,7 +1,7 @@
 import DequeModule
 import Primitives
 
-/// The result of a publish or a `RoomOrder`. It is decided when the entry is applied, so that all replicas agree.
+/// The result of a publish or a `RoomOperation`. It is decided when the entry is applied, so that all replicas agree.
 package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     /// Appended at this position.
     case appended(Position)

@@ -67,10 +67,10 @@ enum CommandEffort {
     }
 }
 
-extension KeyUnit {
+extension KeyBatch {
     /// True if a command of the encoded unit is a script or a function, or may wrap one.
-    package static func mayRunScript(_ unit: UnsafeRawBufferPointer) -> Bool {
-        RawCall.any(in: unit) { call in
+    package static func mayRunScript(_ batch: UnsafeRawBufferPointer) -> Bool {
+        RawCall.any(in: batch) { call in
             switch call.nextInPlace().flatMap(CommandEffort.init) {
             case .script, .counted, .sized, .told, .always: true
             default: false
@@ -90,8 +90,8 @@ extension KeyPartition {
     package func effort(ofEntry data: [UInt8], limit: Int) -> Int {
         data.withUnsafeBytes { bytes in
             var sum = 0
-            try? KeyBatchWriter.forEachUnit(in: bytes) { unit, _ in
-                if sum < limit { sum += effort(ofUnit: unit, limit: limit) }
+            try? KeyEntryWriter.forEachBatch(in: bytes) { batch, _ in
+                if sum < limit { sum += effort(ofBatch: batch, limit: limit) }
             }
             return min(sum, limit)
         }
@@ -102,9 +102,9 @@ extension KeyPartition {
     package func firstPart(ofEntry data: [UInt8], limit: Int) -> (length: Int, effort: Int) {
         data.withUnsafeBytes { bytes in
             var (length, sum, isClosed) = (0, 0, false)
-            try? KeyBatchWriter.forEachUnit(in: bytes) { unit, end in
+            try? KeyEntryWriter.forEachBatch(in: bytes) { batch, end in
                 guard !isClosed else { return }
-                let own = effort(ofUnit: unit, limit: limit)
+                let own = effort(ofBatch: batch, limit: limit)
                 isClosed = sum >= limit || own >= limit && length > 0
                 if !isClosed { (length, sum) = (end, sum + own) }
             }
@@ -112,9 +112,9 @@ extension KeyPartition {
         }
     }
 
-    package func effort(ofUnit unit: UnsafeRawBufferPointer, limit: Int) -> Int {
+    package func effort(ofBatch batch: UnsafeRawBufferPointer, limit: Int) -> Int {
         var left = limit
-        let isSlow = RawCall.any(in: unit) { call in
+        let isSlow = RawCall.any(in: batch) { call in
             if call.count >= limit || call.transactionSize >= limit { return true }
             guard let effort = call.nextInPlace().flatMap(CommandEffort.init) else { return false }
             let database = call.database

@@ -11,8 +11,8 @@ struct RawCall: IteratorProtocol {
     /// Leaves the reader behind the command.
     private init(from reader: inout ByteReader, transactionSize: Int) throws(DecodeError) {
         self.transactionSize = transactionSize
-        database = try KeyUnit.readDatabase(&reader)
-        count = try reader.readCount(limit: KeyUnit.argumentsMax, "arguments")
+        database = try KeyBatch.readDatabase(&reader)
+        count = try reader.readCount(limit: KeyBatch.argumentsMax, "arguments")
         self.reader = reader
         for _ in 0..<count { _ = try reader.readRaw(count: try reader.readCount(limit: .max, "argument")) }
     }
@@ -29,20 +29,20 @@ struct RawCall: IteratorProtocol {
     /// cannot be decoded.
     @inline(__always)
     static func any(
-        in unit: UnsafeRawBufferPointer,
+        in batch: UnsafeRawBufferPointer,
         watch: (_ database: Int, _ key: UnsafeRawBufferPointer) -> Bool = { _, _ in false },
         call matches: (inout RawCall) -> Bool
     ) -> Bool {
-        guard unit.first == KeyUnit.Kind.commands.rawValue else { return false }
-        var reader = ByteReader(unit)
+        guard batch.first == KeyBatch.Kind.commands.rawValue else { return false }
+        var reader = ByteReader(batch)
         do throws(DecodeError) {
             _ = try reader.readByte()
-            _ = try KeyUnit.readHead(&reader)
+            _ = try KeyBatch.readHead(&reader)
             while !reader.isAtEnd {
                 var commands = 1
-                if try KeyUnit.readTag(&reader) == .transaction {
-                    for _ in 0..<(try reader.readCount(limit: KeyUnit.argumentsMax, "watches")) {
-                        let database = try KeyUnit.readDatabase(&reader)
+                if try KeyBatch.readTag(&reader) == .transaction {
+                    for _ in 0..<(try reader.readCount(limit: KeyBatch.argumentsMax, "watches")) {
+                        let database = try KeyBatch.readDatabase(&reader)
                         let key = try reader.readRaw(count: try reader.readCount(limit: .max, "key"))
                         if watch(database, key) { return true }
                         _ = try reader.readVarint()

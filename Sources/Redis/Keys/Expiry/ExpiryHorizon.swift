@@ -18,25 +18,25 @@ package struct ExpiryHorizon {
 
     /// False if the unit finds the same keys and fields at `time` as at the time of the log. The keys are not changed;
     /// passing them by value would copy them.
-    package mutating func isCrossed(by unit: UnsafeRawBufferPointer, at time: Timestamp, in keys: inout KeyPartition)
+    package mutating func isCrossed(by batch: UnsafeRawBufferPointer, at time: Timestamp, in keys: inout KeyPartition)
         -> Bool
     {
         guard time > keys.now else { return false }
         if index != keys.applied { (index, firstDeadline) = (keys.applied, keys.keyspace.firstDeadline()) }
         let time = Int64(clamping: time)
-        return firstDeadline <= time && ExpiryHorizon.meetsExpiry(unit, until: time, &keys.keyspace)
+        return firstDeadline <= time && ExpiryHorizon.meetsExpiry(batch, until: time, &keys.keyspace)
     }
 
-    private static func meetsExpiry(_ unit: UnsafeRawBufferPointer, until time: Int64, _ keys: inout Keyspace) -> Bool {
+    private static func meetsExpiry(_ batch: UnsafeRawBufferPointer, until time: Int64, _ keys: inout Keyspace) -> Bool {
         let (commands, logTime) = (keys.commands, keys.now)
         func expires(_ database: Int, _ key: UnsafeRawBufferPointer) -> Bool {
             keys.databases[database].hasDeadline(key, after: logTime, until: time)
         }
-        if unit.first == KeyUnit.Kind.versions.rawValue {
-            let watched = (try? KeyUnit(decoding: unit))?.keys ?? []
+        if batch.first == KeyBatch.Kind.versions.rawValue {
+            let watched = (try? KeyBatch(decoding: batch))?.keys ?? []
             return watched.contains { row in row.key.withUnsafeBytes { expires(row.database, $0) } }
         }
-        return RawCall.any(in: unit, watch: expires) { call in
+        return RawCall.any(in: batch, watch: expires) { call in
             guard let row = call.next().flatMap(commands.find) else { return false }
             guard namesAllKeys(row, of: commands) else { return !blindCommands.contains(commands.rows[row].name) }
             // An argument that only looks like an expiring key costs a needless wait.

@@ -59,29 +59,29 @@ extension KeyPartition {
     }
 }
 
-extension KeyBatchWriter {
+extension KeyEntryWriter {
     /// Returns the only unit of a log entry, or nil if somebody else may have changed a key after the unit had named
     /// it. For example, a key that the unit has read may be evicted behind it.
-    package static func onlyUnit(of entry: [UInt8]) -> (relay: RelayID, sequence: UInt64)? {
-        entry.withUnsafeBytes { raw in try? onlyUnit(raw) }
+    package static func onlyBatch(of entry: [UInt8]) -> (relay: RelayID, sequence: UInt64)? {
+        entry.withUnsafeBytes { raw in try? onlyBatch(raw) }
     }
 
-    private static func onlyUnit(
+    private static func onlyBatch(
         _ raw: UnsafeRawBufferPointer
     ) throws(DecodeError) -> (relay: RelayID, sequence: UInt64)? {
         var reader = ByteReader(raw)
         _ = (try reader.readByte(), try reader.readVarint(), try reader.read(UInt64.self))
-        var unit: (relay: RelayID, sequence: UInt64)?
+        var batch: (relay: RelayID, sequence: UInt64)?
         while !reader.isAtEnd {
             switch Tag(rawValue: try reader.readByte()) {
-            case .unit where unit == nil:
-                unit = (RelayID(rawValue: try reader.read(UInt64.self)), try reader.readVarint())
+            case .batch where batch == nil:
+                batch = (RelayID(rawValue: try reader.read(UInt64.self)), try reader.readVarint())
                 _ = try reader.readVarint()
                 _ = try reader.readRaw(count: try reader.readCount(limit: .max, "key unit"))
             // Changes no keys.
             case .housekeeping: break
             // The unit finds what this has left.
-            case .expire where unit == nil: break
+            case .expire where batch == nil: break
             case .uses:
                 for _ in 0..<(try reader.readCount(limit: 1 << 20, "keys")) {
                     _ = try reader.readVarint()
@@ -90,6 +90,6 @@ extension KeyBatchWriter {
             default: return nil
             }
         }
-        return unit
+        return batch
     }
 }

@@ -38,16 +38,16 @@ extension KeyPartition {
     }
 
     /// Adds the first key of each command of a unit. Whoever runs the unit handles what cannot be decoded.
-    package func note(_ unit: UnsafeRawBufferPointer, in probes: inout KeyProbes) {
-        guard unit.first == KeyUnit.Kind.commands.rawValue else { return }
-        var reader = ByteReader(unit)
+    package func note(_ batch: UnsafeRawBufferPointer, in probes: inout KeyProbes) {
+        guard batch.first == KeyBatch.Kind.commands.rawValue else { return }
+        var reader = ByteReader(batch)
         do throws(DecodeError) {
             _ = try reader.readByte()
-            _ = try KeyUnit.readHead(&reader)
+            _ = try KeyBatch.readHead(&reader)
             while !reader.isAtEnd, !probes.isFull {
-                guard try reader.readByte() == KeyUnit.ItemTag.command.rawValue else { return }
-                let database = try KeyUnit.readDatabase(&reader)
-                let count = try reader.readCount(limit: KeyUnit.argumentsMax, "arguments")
+                guard try reader.readByte() == KeyBatch.ItemTag.command.rawValue else { return }
+                let database = try KeyBatch.readDatabase(&reader)
+                let count = try reader.readCount(limit: KeyBatch.argumentsMax, "arguments")
                 for index in 0..<count {
                     let argument = try reader.readRaw(count: try reader.readCount(limit: .max, "argument"))
                     guard index == 1, probes.rows.isEmpty ? begin(&probes, in: database) : probes.database == database

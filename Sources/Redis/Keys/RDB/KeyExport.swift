@@ -24,13 +24,13 @@ package struct KeyExport {
     package init(partitions: [Int]) { self.partitions = partitions }
 
     /// What has to be asked next, and where. Nil at the end.
-    package var question: (partition: Int, unit: [UInt8])? {
+    package var question: (partition: Int, batch: [UInt8])? {
         guard database < Keyspace.databaseCount, !partitions.isEmpty else { return nil }
-        var unit = KeyUnit(kind: .commands)
-        unit.items = [
+        var batch = KeyBatch(kind: .commands)
+        batch.items = [
             .command(database: database, arguments: [Array(".export".utf8), Array(String(place).utf8)])
         ]
-        return (partitions[index], unit.encoded())
+        return (partitions[index], batch.encoded())
     }
 
     /// Returns the beginning of the file. `functions` is what FUNCTION DUMP has returned.

@@ -11,7 +11,7 @@ struct CommandParts: Sendable {
     }
 
     /// A server that is gone leaves its parts behind. They are removed after this time, in milliseconds.
-    static let patience: Int64 = 60_000
+    static let timeout: Int64 = 60_000
     /// All commands together.
     static let bytesMax = 1 << 30
 
@@ -40,16 +40,16 @@ struct CommandParts: Sendable {
         return bytes.withUnsafeBytes { raw in
             var reader = ByteReader(raw)
             var arguments: [[UInt8]] = []
-            guard (try? KeyUnit.readArguments(&reader, into: &arguments)) != nil, reader.isAtEnd else { return nil }
+            guard (try? KeyBatch.readArguments(&reader, into: &arguments)) != nil, reader.isAtEnd else { return nil }
             return arguments
         }
     }
 
     mutating func forget(_ id: WaiterID) { remove { other, _ in other == id } }
     mutating func forget(relay: UInt64) { remove { id, _ in id.relay == relay } }
-    mutating func expire(_ now: Int64) { remove { _, row in row.changedAt + CommandParts.patience <= now } }
+    mutating func expire(_ now: Int64) { remove { _, row in row.changedAt + CommandParts.timeout <= now } }
 
-    func hasDue(_ now: Int64) -> Bool { rows.values.contains { $0.changedAt + CommandParts.patience <= now } }
+    func hasDue(_ now: Int64) -> Bool { rows.values.contains { $0.changedAt + CommandParts.timeout <= now } }
 
     private mutating func remove(where isGone: (WaiterID, Row) -> Bool) {
         for (id, row) in rows where isGone(id, row) {

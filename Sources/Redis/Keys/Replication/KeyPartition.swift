@@ -82,7 +82,7 @@ package struct KeyPartition: Sendable {
         guard !data.isEmpty else { return }
         let outcome = data.withUnsafeBytes { raw -> Result<Void, DecodeError> in
             do throws(DecodeError) {
-                try applyBatch(raw, &effects)
+                try applyCommands(raw, &effects)
                 return .success(())
             } catch {
                 return .failure(error)
@@ -105,13 +105,13 @@ package struct KeyPartition: Sendable {
     /// (no-ops, membership changes).
     package mutating func skip(to index: LogIndex) { applied = max(applied, index) }
 
-    private mutating func applyBatch(
+    private mutating func applyCommands(
         _ raw: UnsafeRawBufferPointer,
         _ effects: inout [Effect]
     ) throws(DecodeError) {
         var reader = ByteReader(raw)
         let version = try reader.readByte()
-        guard version == KeyBatchWriter.version else {
+        guard version == KeyEntryWriter.version else {
             throw .unknown(field: "key batch version", value: UInt64(version))
         }
         now = max(now, try reader.readVarint())
@@ -122,11 +122,11 @@ package struct KeyPartition: Sendable {
         while !reader.isAtEnd {
             if reader.position >= probedTo { probedTo = prefetch(from: reader, &probes) }
             let tag = try reader.readByte()
-            switch KeyBatchWriter.Tag(rawValue: tag) {
-            case .unit:
-                let (relay, sequence, seen) = try KeyPartition.readUnitHead(&reader)
+            switch KeyEntryWriter.Tag(rawValue: tag) {
+            case .batch:
+                let (relay, sequence, seen) = try KeyPartition.readBatchHead(&reader)
                 let count = try reader.readCount(limit: reader.remaining, "key unit")
-                try applyUnit(relay, sequence, seen, try reader.readRaw(count: count), &effects)
+                try applyBatch(relay, sequence, seen, try reader.readRaw(count: count), &effects)
             case .begin:
                 let first = try reader.read(UInt64.self)
                 if seed == 0 {
@@ -169,8 +169,8 @@ package struct KeyPartition: Sendable {
         guard isWorthProbing else { return .max }
         var reader = place
         do throws(DecodeError) {
-            while !reader.isAtEnd, !probes.isFull, try reader.readByte() == KeyBatchWriter.Tag.unit.rawValue {
-                _ = try KeyPartition.readUnitHead(&reader)
+            while !reader.isAtEnd, !probes.isFull, try reader.readByte() == KeyEntryWriter.Tag.batch.rawValue {
+                _ = try KeyPartition.readBatchHead(&reader)
                 note(try reader.readRaw(count: try reader.readCount(limit: .max, "key unit")), in: &probes)
             }
         } catch {}
@@ -178,7 +178,7 @@ package struct KeyPartition: Sendable {
         return reader.position
     }
 
-    static func readUnitHead(
+    static func readBatchHead(
         _ reader: inout ByteReader
     ) throws(DecodeError) -> (RelayID, sequence: UInt64, seen: UInt64) {
         (RelayID(rawValue: try reader.read(UInt64.self)), try reader.readVarint(), try reader.readVarint())
@@ -200,11 +200,11 @@ package struct KeyPartition: Sendable {
         keyspace.publications.removeAll()
     }
 
-    private mutating func applyUnit(
+    private mutating func applyBatch(
         _ relay: RelayID,
         _ sequence: UInt64,
         _ seen: UInt64,
-        _ unit: UnsafeRawBufferPointer,
+        _ batch: UnsafeRawBufferPointer,
         _ effects: inout [Effect]
     ) throws(DecodeError) {
         switch relays.verdict(relay, sequence) {
@@ -217,7 +217,7 @@ package struct KeyPartition: Sendable {
             // seen the answers, so the stream continues behind them.
             guard relays.skip(relay, to: seen), sequence == seen else { return }
         }
-        let outcome = try perform(unit, relay)
+        let outcome = try perform(batch, relay)
         var kept = outcome
         if case .replied(let bytes) = outcome, bytes.count > KeyOutcome.keptMax { kept = .unknown }
         if case .waits(let bytes) = outcome, bytes.count > KeyOutcome.keptMax { kept = .unknown }
@@ -232,17 +232,17 @@ package struct KeyPartition: Sendable {
         _ bytes: UnsafeRawBufferPointer,
         _ relay: RelayID
     ) throws(DecodeError) -> KeyOutcome {
-        if bytes.first == KeyUnit.Kind.commands.rawValue { return try run(bytes, relay) }
-        let unit = try KeyUnit(decoding: bytes)
-        switch unit.kind {
+        if bytes.first == KeyBatch.Kind.commands.rawValue { return try run(bytes, relay) }
+        let batch = try KeyBatch(decoding: bytes)
+        switch batch.kind {
         case .commands, .replicas, .handOver, .part: return .unknown
-        case .versions: return .replied(versions(unit.keys))
+        case .versions: return .replied(versions(batch.keys))
         case .done:
-            for ticket in unit.tickets { served[WaiterID(relay: relay.rawValue, session: ticket)] = nil }
+            for ticket in batch.tickets { served[WaiterID(relay: relay.rawValue, session: ticket)] = nil }
             return .replied([])
-        case .poll: return .replied(poll(unit.tickets, relay))
+        case .poll: return .replied(poll(batch.tickets, relay))
         case .cancel:
-            for ticket in unit.tickets {
+            for ticket in batch.tickets {
                 let id = WaiterID(relay: relay.rawValue, session: ticket)
                 keyspace.forget(id)
                 served[id] = nil
@@ -251,15 +251,15 @@ package struct KeyPartition: Sendable {
         case .unblock:
             var writer = RESPWriter()
             var count = 0
-            let error = unit.error.isEmpty ? nil : String(decoding: unit.error, as: UTF8.self)
-            for ticket in unit.tickets {
+            let error = batch.error.isEmpty ? nil : String(decoding: batch.error, as: UTF8.self)
+            for ticket in batch.tickets {
                 let id = WaiterID(relay: relay.rawValue, session: ticket)
                 if keyspace.unblock(id, error: error) { count += 1 }
             }
             writer.integer(count)
             return .replied(writer.bytes)
         case .hello:
-            let home = Home(relay: relay, node: unit.node, shard: unit.shard)
+            let home = Home(relay: relay, node: batch.node, shard: batch.shard)
             let former = homes.filter { $0.node == home.node && $0.shard == home.shard && $0.relay != relay }
             for row in former { forget(row.relay) }
             homes.removeAll { $0.node == home.node && $0.shard == home.shard }
@@ -306,7 +306,7 @@ package struct KeyPartition: Sendable {
     ) throws(DecodeError) -> KeyOutcome {
         var reader = ByteReader(bytes)
         _ = try reader.readByte()
-        let (isRESP3, ticket) = try KeyUnit.readHead(&reader)
+        let (isRESP3, ticket) = try KeyBatch.readHead(&reader)
         var reply = RESPWriter(version: isRESP3 ? 3 : 2)
         swap(&reply.bytes, &replyMemory)
         var call = Call([])
@@ -321,10 +321,10 @@ package struct KeyPartition: Sendable {
             }
         }
         while !reader.isAtEnd {
-            switch try KeyUnit.readTag(&reader) {
+            switch try KeyBatch.readTag(&reader) {
             case .command:
-                call.database = try KeyUnit.readDatabase(&reader)
-                try KeyUnit.readArguments(&reader, into: &call.arguments)
+                call.database = try KeyBatch.readDatabase(&reader)
+                try KeyBatch.readArguments(&reader, into: &call.arguments)
                 guard keyspace.admits(call.arguments) else {
                     reply.error(Keyspace.outOfMemory)
                     continue
@@ -336,7 +336,7 @@ package struct KeyPartition: Sendable {
                 keyspace.serveWaiters()
                 if outcome == .blocked { return .waits(KeyPartition.kept(reply.bytes)) }
             case .transaction:
-                let (watches, sent) = try KeyUnit.readTransaction(&reader)
+                let (watches, sent) = try KeyBatch.readTransaction(&reader)
                 guard let commands = keyspace.assembled(sent) else {
                     reply.error("EXECABORT Transaction discarded because a part of a command was lost")
                     continue
@@ -394,12 +394,12 @@ package struct KeyPartition: Sendable {
             keyspace.now = logTime
             keyspace.isReading = false
         }
-        if bytes.first == KeyUnit.Kind.commands.rawValue { return try run(bytes, nil) }
-        let unit = try KeyUnit(decoding: bytes)
-        switch unit.kind {
+        if bytes.first == KeyBatch.Kind.commands.rawValue { return try run(bytes, nil) }
+        let batch = try KeyBatch(decoding: bytes)
+        switch batch.kind {
         case .commands: return .unknown
-        case .versions: return .replied(versions(unit.keys))
-        case .poll: return .replied(poll(unit.tickets, relay))
+        case .versions: return .replied(versions(batch.keys))
+        case .poll: return .replied(poll(batch.tickets, relay))
         case .done, .cancel, .unblock, .hello, .replicas, .handOver, .part: return .unknown
         }
     }

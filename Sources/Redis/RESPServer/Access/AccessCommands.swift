@@ -198,7 +198,7 @@ extension CommandContext {
         }
         let names = table.catalog.names(in: category).filter { name in
             let command = Array(name.utf8.prefix { $0 != UInt8(ascii: "|") })
-            return command.withUnsafeBytes { table.find($0) }.map(face.shows) == true
+            return command.withUnsafeBytes { table.find($0) }.map(listenerRole.shows) == true
         }
         reply.array(names.count)
         for name in names { reply.bulk(name) }

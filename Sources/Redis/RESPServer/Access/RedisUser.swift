@@ -27,13 +27,13 @@ final class RedisUser: Sendable {
         self.name = name
         self.rules = rules
         allowsEverything = rules.selectors.contains(where: \.allowsEverything)
-        let catalog = ServerTable.all.catalog
+        let catalog = CommandRegistry.all.catalog
         scriptRules = allowsEverything ? [] : rules.selectors.map { $0.textForScripts(catalog) }
     }
 
     /// A new user, who may do nothing.
     convenience init(_ name: [UInt8]) {
-        self.init(name, Rules(selectors: [AccessSelector(ServerTable.all.catalog)]))
+        self.init(name, Rules(selectors: [AccessSelector(CommandRegistry.all.catalog)]))
     }
 
     /// Reads a user as `text` describes it, which another release may have written. Rules about commands that this
@@ -176,7 +176,7 @@ extension RedisUser.Rules {
         case "nopass": (takesAnyPassword, passwords) = (true, [])
         case "resetpass": (takesAnyPassword, passwords) = (false, [])
         case "clearselectors": selectors.removeLast(selectors.count - 1)
-        case "reset": self = RedisUser.Rules(selectors: [AccessSelector(ServerTable.all.catalog)])
+        case "reset": self = RedisUser.Rules(selectors: [AccessSelector(CommandRegistry.all.catalog)])
         default:
             switch rule[0] {
             case UInt8(ascii: ">"), UInt8(ascii: "#"), UInt8(ascii: "<"), UInt8(ascii: "!"):
@@ -209,7 +209,7 @@ extension RedisUser.Rules {
     }
 
     private mutating func changeSelectors(_ rule: [UInt8]) -> String? {
-        let catalog = ServerTable.all.catalog
+        let catalog = CommandRegistry.all.catalog
         do throws(AccessRuleError) {
             guard rule.first == UInt8(ascii: "("), rule.last == UInt8(ascii: ")") else {
                 try selectors[0].apply(rule, catalog)

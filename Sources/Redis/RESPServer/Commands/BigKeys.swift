@@ -33,7 +33,7 @@ struct BigKeys {
         var database: Int
         /// Cut off after `keyBytes`.
         var key: [UInt8]
-        /// The row of the command in the `ServerTable`.
+        /// The row of the command in the `CommandRegistry`.
         var row: Int
         var bytes: Int
         var elements: Int
@@ -64,18 +64,18 @@ struct BigKeys {
 
 extension RESPEdge {
     /// Notes the keys of those commands of a unit that have one key, and one of these large replies.
-    func noteBigKeys(in unit: Unit, _ replies: [BigKeys.Reply], database: Int, microseconds: UInt64) {
-        let large = replies.filter { table.rows[Int(unit.rows[$0.index])].hasOneKey }
+    func noteBigKeys(in batch: Batch, _ replies: [BigKeys.Reply], database: Int, microseconds: UInt64) {
+        let large = replies.filter { table.rows[Int(batch.rows[$0.index])].hasOneKey }
         guard !large.isEmpty else { return }
-        let calls = unit.calls
-        guard calls.count == unit.rows.count else { return assertionFailure("a unit of this node can be decoded") }
+        let calls = batch.calls
+        guard calls.count == batch.rows.count else { return assertionFailure("a unit of this node can be decoded") }
         metrics.bigReplies += UInt64(large.count)
         for (index, bytes, elements) in large {
             node.noteBigKey(
                 BigKeys.Entry(
                     database: database,
                     key: calls[index][1],
-                    row: Int(unit.rows[index]),
+                    row: Int(batch.rows[index]),
                     bytes: bytes,
                     elements: elements,
                     microseconds: microseconds,

@@ -92,7 +92,7 @@ extension RESPConnection {
             """
     }
 
-    private var localAddress: String { "\(face.listener.address):\(face.listener.port)" }
+    private var localAddress: String { "\(listenerRole.listener.address):\(listenerRole.listener.port)" }
 
     private var inputInHand: Int {
         let arguments = commandInHand.arguments

@@ -5,7 +5,7 @@ import RESP
 /// The subcommands of CLUSTER.
 extension CommandContext {
     func cluster(_ arguments: [[UInt8]]) {
-        guard face.kind == .cluster else { return fail("ERR This instance has cluster support disabled") }
+        guard listenerRole.kind == .cluster else { return fail("ERR This instance has cluster support disabled") }
         guard let topology = shard.node.topology else {
             return fail("CLUSTERDOWN The cluster's members are not known yet")
         }
@@ -150,7 +150,7 @@ extension CommandContext {
             }
             question = [Array(".slotkeys".utf8), arguments[2], Decimal.bytes(of: limit)]
         }
-        ask([face.partition(ofSlot: UInt32(slot))], unit(question), isReadOnly: true) { replies in
+        ask([listenerRole.partition(ofSlot: UInt32(slot))], batch(question), isReadOnly: true) { replies in
             self.reply.raw(replies[0])
             self.completeCommand()
         }
@@ -169,7 +169,7 @@ extension CommandContext {
 
     /// Asks the owner of a key partition, on whichever node, to hand the partition over to another replica.
     func handOver(_ partition: Int, orElse text: String) {
-        ask([partition], KeyUnit(kind: .handOver).encoded(), isReadOnly: true) { replies in
+        ask([partition], KeyBatch(kind: .handOver).encoded(), isReadOnly: true) { replies in
             if Decimal.integer(replies[0].dropFirst().dropLast(2)) == 1 {
                 self.reply.ok()
             } else {

@@ -38,11 +38,11 @@ extension CommandContext {
     }
 
     private var visibleRows: [Int] {
-        table.commands.indices.filter { table.isCommand($0) && face.shows($0) }
+        table.commands.indices.filter { table.isCommand($0) && listenerRole.shows($0) }
     }
 
     private func row(_ name: [UInt8]) -> Int? {
-        guard let row = name.withUnsafeBytes({ table.find($0) }), face.shows(row) else {
+        guard let row = name.withUnsafeBytes({ table.find($0) }), listenerRole.shows(row) else {
             return nil
         }
         return row

@@ -15,8 +15,8 @@ struct CommandContext {
 
     var shard: RESPEdge { connection.shard }
     var settings: RESPSettings { shard.settings }
-    var table: ServerTable { shard.table }
-    var face: Face { connection.face }
+    var table: CommandRegistry { shard.table }
+    var listenerRole: ListenerRole { connection.listenerRole }
     var user: RedisUser { connection.client.user }
     /// In lower case.
     var subcommand: String { connection.client.lastSubcommand }
@@ -53,17 +53,17 @@ struct CommandContext {
     // MARK: Asking others
 
     /// Encodes a unit of one command.
-    func unit(_ arguments: [[UInt8]]) -> [UInt8] { connection.unit(arguments) }
+    func batch(_ arguments: [[UInt8]]) -> [UInt8] { connection.batch(arguments) }
 
     /// See `RESPConnection.ask`.
     func ask(
         _ partitions: [Int],
-        _ unit: [UInt8],
+        _ batch: [UInt8],
         isReadOnly: Bool,
         isLenient: Bool = false,
         _ done: @escaping ([[UInt8]]) -> Void
     ) {
-        connection.ask(partitions, unit, isReadOnly: isReadOnly, isLenient: isLenient, done)
+        connection.ask(partitions, batch, isReadOnly: isReadOnly, isLenient: isLenient, done)
     }
 
     func askShards<Answer: Sendable>(

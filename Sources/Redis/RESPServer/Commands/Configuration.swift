@@ -138,7 +138,7 @@ struct ConfigParameter: Sendable {
         case "slowlog-max-len": String(settings.slowlogLength)
         case "list-compress-depth": String(settings.listCompressDepth)
         case "tracking-table-max-keys": String(settings.trackedKeys)
-        case "cluster-enabled": listener.face == .cluster ? "yes" : "no"
+        case "cluster-enabled": listener.listenerRole == .cluster ? "yes" : "no"
         case "port": String(listener.port)
         case "bind": listener.address
         case "appendfsync": settings.appendfsync
@@ -266,12 +266,12 @@ extension CommandContext {
         let matches: (String) -> Bool = { name in globs.contains { $0.matches(Array(name.utf8)) } }
         var rows: [(String, String)] = []
         for parameter in ConfigParameter.all where matches(parameter.name) {
-            rows.append((parameter.name, parameter.value(settings, face.listener)))
+            rows.append((parameter.name, parameter.value(settings, listenerRole.listener)))
         }
-        guard face.kind != .sentinel, KeyspaceConfiguration.names.contains(where: matches) else {
+        guard listenerRole.kind != .sentinel, KeyspaceConfiguration.names.contains(where: matches) else {
             return write(parameters: rows)
         }
-        ask([0], unit([Array(".configuration".utf8)]), isReadOnly: true) { replies in
+        ask([0], batch([Array(".configuration".utf8)]), isReadOnly: true) { replies in
             let words = (ReplyScanner.elements(replies[0]) ?? []).map { range in
                 String(decoding: ReplyScanner.bulk(replies[0][range]) ?? [], as: UTF8.self)
             }
@@ -310,7 +310,7 @@ extension CommandContext {
                 keyspace += [Array(name.utf8), Array(value.utf8)]
             } else if let parameter = ConfigParameter.find(name) {
                 // A fixed parameter may be set to the value that it already has.
-                if case .fixed = parameter.kind, ConfigParameter.isSame(value, parameter.value(settings, face.listener))
+                if case .fixed = parameter.kind, ConfigParameter.isSame(value, parameter.value(settings, listenerRole.listener))
                 {
                     continue
                 }
@@ -327,8 +327,8 @@ extension CommandContext {
             apply(own)
             return acknowledgeWhenShardsKnow()
         }
-        let unit = unit([Array(".configure".utf8)] + keyspace)
-        ask(Array(0..<face.keyPartitions), unit, isReadOnly: false) { replies in
+        let batch = batch([Array(".configure".utf8)] + keyspace)
+        ask(Array(0..<listenerRole.keyPartitions), batch, isReadOnly: false) { replies in
             if let error = replies.first(where: { $0.first == UInt8(ascii: "-") }) {
                 self.reply.raw(error)
                 return self.completeCommand()
@@ -366,8 +366,8 @@ extension CommandContext {
         } then: { _ in
             self.shard.node.resetStatistics(at: self.shard.wall)
             self.ask(
-                Array(0..<self.face.keyPartitions),
-                self.unit([Array(".resetstat".utf8)]),
+                Array(0..<self.listenerRole.keyPartitions),
+                self.batch([Array(".resetstat".utf8)]),
                 isReadOnly: true,
                 isLenient: true
             ) { _ in

@@ -66,9 +66,9 @@ extension CommandContext {
             }
         }
         if arguments.count == 1 { wanted = CommandContext.sections }
-        if face.kind == .sentinel, arguments.count == 1 || wanted.count > 2 { wanted.append("sentinel") }
+        if listenerRole.kind == .sentinel, arguments.count == 1 || wanted.count > 2 { wanted.append("sentinel") }
         let order =
-            CommandContext.sections + CommandContext.moreSections + (face.kind == .sentinel ? ["sentinel"] : [])
+            CommandContext.sections + CommandContext.moreSections + (listenerRole.kind == .sentinel ? ["sentinel"] : [])
         let chosen = order.filter { wanted.contains($0) }
         askShards { shard in
             var metrics = shard.metrics
@@ -86,10 +86,10 @@ extension CommandContext {
 
     private func infoFromKeys(_ sections: [String], _ metrics: RESPMetrics) {
         let needsKeys = !Set(sections).isDisjoint(with: ["keyspace", "memory", "stats"])
-        guard needsKeys, face.kind != .sentinel else {
+        guard needsKeys, listenerRole.kind != .sentinel else {
             return writeInfo(sections, metrics, KeyspaceFigures())
         }
-        ask(face.partitions, unit([Array(".statistics".utf8)]), isReadOnly: true, isLenient: true) { replies in
+        ask(listenerRole.partitions, batch([Array(".statistics".utf8)]), isReadOnly: true, isLenient: true) { replies in
             var figures = KeyspaceFigures()
             for reply in replies { figures.add(reply) }
             self.writeInfo(sections, metrics, figures)
@@ -118,7 +118,7 @@ extension CommandContext {
         case "cpu": rows = cpuRows
         case "errorstats":
             rows = metrics.errors.sorted { $0.key < $1.key }.map { ("errorstat_\($0.key)", "count=\($0.value)") }
-        case "cluster": rows = [("cluster_enabled", face.kind == .cluster ? "1" : "0")]
+        case "cluster": rows = [("cluster_enabled", listenerRole.kind == .cluster ? "1" : "0")]
         case "keyspace": rows = keyspaceRows(keys)
         case "commandstats": rows = commandRows(metrics)
         case "latencystats": rows = latencyRows(metrics)
@@ -134,10 +134,10 @@ extension CommandContext {
         return [
             ("redis_version", RedisVersion.text), ("server_name", "vencejo"),
             ("vencejo_version", settings.version), ("redis_git_sha1", "00000000"), ("redis_git_dirty", "0"),
-            ("redis_build_id", String(settings.runID.prefix(16))), ("redis_mode", face.mode), ("os", "Linux"),
+            ("redis_build_id", String(settings.runID.prefix(16))), ("redis_mode", listenerRole.mode), ("os", "Linux"),
             ("arch_bits", "64"), ("multiplexing_api", "epoll"),
             ("process_id", String(settings.processID)),
-            ("process_supervised", "no"), ("run_id", settings.runID), ("tcp_port", String(face.listener.port)),
+            ("process_supervised", "no"), ("run_id", settings.runID), ("tcp_port", String(listenerRole.listener.port)),
             ("server_time_usec", String(shard.wall * 1000)), ("uptime_in_seconds", String(up)),
             ("uptime_in_days", String(up / 86400)), ("hz", "100"), ("configured_hz", "100"),
             ("lru_clock", String(shard.wall / 1000 & 0xFFFFFF)), ("executable", "vencejo"), ("config_file", ""),

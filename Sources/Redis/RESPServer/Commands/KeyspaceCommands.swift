@@ -7,13 +7,13 @@ extension CommandContext {
     func runEverywhere(_ row: Int, _ arguments: [[UInt8]]) {
         let name = table.commands[row].name
         let isReadOnly = !table.rows[row].traits.contains(.logged)
-        if table.rows[row].flags.contains(.write), face.master != nil, !face.listener.proxiesKeys {
-            fail(Face.readOnly)
+        if table.rows[row].flags.contains(.write), listenerRole.master != nil, !listenerRole.listener.proxiesKeys {
+            fail(ListenerRole.readOnly)
             return completeCommand()
         }
-        let here = face.partitions
+        let here = listenerRole.partitions
         if name == "scan" { return scan(arguments, here) }
-        ask(here, unit(arguments), isReadOnly: isReadOnly) { replies in
+        ask(here, batch(arguments), isReadOnly: isReadOnly) { replies in
             self.combine(name, replies)
             self.completeCommand()
         }
@@ -62,7 +62,7 @@ extension CommandContext {
         let inner = UInt64(partition) == cursor & mask ? cursor & ~mask : 0
         var asked = arguments
         asked[1] = Array(String(inner).utf8)
-        ask([partition], unit(asked), isReadOnly: true) { replies in
+        ask([partition], batch(asked), isReadOnly: true) { replies in
             let bytes = replies[0]
             if let parts = ReplyScanner.elements(bytes), parts.count == 2,
                 let text = ReplyScanner.bulk(bytes[parts[0]]), let next = UInt64(String(decoding: text, as: UTF8.self))

@@ -20,7 +20,7 @@ extension CommandContext {
         func described(_ node: RESPTopology.Node, _ port: Int) -> (RESPTopology.Node, Int, RESPReplication.Replica?) {
             (node, port, known.first { $0.id == node.id })
         }
-        if face.kind == .cluster {
+        if listenerRole.kind == .cluster {
             return topology.replicas(of: topology.me).map {
                 described(topology.nodes[$0], topology.nodes[$0].clusterPort)
             }
@@ -36,7 +36,7 @@ extension CommandContext {
     }
 
     func role() {
-        if face.kind == .sentinel {
+        if listenerRole.kind == .sentinel {
             reply.array(2)
             reply.bulk("sentinel")
             reply.array(1)
@@ -44,7 +44,7 @@ extension CommandContext {
             return
         }
         let offset = shard.node.replication.offset
-        if let master = face.master {
+        if let master = listenerRole.master {
             reply.array(5)
             reply.bulk("slave")
             reply.bulk(master.node.host)
@@ -70,7 +70,7 @@ extension CommandContext {
     var replicationRows: [(String, String)] {
         let offset = String(shard.node.replication.offset)
         var rows: [(String, String)]
-        if let master = face.master {
+        if let master = listenerRole.master {
             rows = [
                 ("role", "slave"), ("master_host", master.node.host), ("master_port", String(master.port)),
                 ("master_link_status", master.node.isAlive ? "up" : "down"), ("master_sync_in_progress", "0"),
@@ -81,7 +81,7 @@ extension CommandContext {
             let replicas = replicasHere
             // Monitoring programs watch this number. On the standalone face it counts the copies on other nodes,
             // whether or not they have an address that is a replica's.
-            let count = face.kind == .cluster ? replicas.count : shard.node.topology?.otherCopies.count ?? 0
+            let count = listenerRole.kind == .cluster ? replicas.count : shard.node.topology?.otherCopies.count ?? 0
             rows = [("role", "master"), ("connected_slaves", String(count))]
             for (index, replica) in replicas.enumerated() {
                 var text = "ip=\(replica.node.host),port=\(replica.port)"

@@ -6,7 +6,7 @@ struct ServerCommand: Sendable {
     typealias Handler = @Sendable (RESPConnection, [[UInt8]]) -> Void
 
     let command: Command
-    let traits: ServerTable.Traits
+    let traits: CommandRegistry.Traits
     let run: Handler
 
     /// The parameters are those of `Command`.
@@ -21,7 +21,7 @@ struct ServerCommand: Sendable {
         keys: [KeySpecification] = [],
         summary: String,
         subcommands: [Command] = [],
-        traits: ServerTable.Traits = [],
+        traits: CommandRegistry.Traits = [],
         run: @escaping Handler
     ) {
         command = Command(

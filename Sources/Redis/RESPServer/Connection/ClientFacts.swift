@@ -27,7 +27,7 @@ struct ClientFacts {
     private(set) var database = 0
     private var switches: Switches = []
     private(set) var lastHeard: Instant
-    /// The row of the last command in the `ServerTable`, and its subcommand in lower case.
+    /// The row of the last command in the `CommandRegistry`, and its subcommand in lower case.
     private(set) var lastCommand: Int?
     private(set) var lastSubcommand = ""
 

@@ -49,8 +49,8 @@ struct CommandPipeline {
     /// The number of the last request to the broker.
     private var lastRequest: UInt64 = 0
 
-    private var builder = UnitBuilder()
-    private var units = Flight<Unit, Result<KeyOutcome, RequestError>>()
+    private var builder = BatchBuilder()
+    private var batches = Flight<Batch, Result<KeyOutcome, RequestError>>()
     /// The number of units in flight that write.
     private var writes = 0
     private var blocker: Blocker?
@@ -113,7 +113,7 @@ struct CommandPipeline {
     }
 
     /// Returns true if another unit may begin, after an attempt to send the full one.
-    mutating func admitUnit() -> Bool {
+    mutating func admitBatch() -> Bool {
         needsAllAnswers = !takesKeys
         return takesKeys && !isGathering
     }
@@ -161,11 +161,11 @@ struct CommandPipeline {
     /// The key partition of the gathered unit and of those in flight.
     var partition: Int { builder.partition }
     /// True if a script of the gathered unit has brought the limits of channels.
-    var unitHasLimits: Bool { builder.hasLimits }
+    var batchHasLimits: Bool { builder.hasLimits }
 
     /// Inlined, because the optimizer copies the whole pipeline for a call.
     @inline(__always)
-    func isUnitFull(for command: ParsedCommand, _ budget: FlightBudget) -> Bool {
+    func isBatchFull(for command: ParsedCommand, _ budget: FlightBudget) -> Bool {
         builder.isFull(for: command.ranges, budget)
     }
 
@@ -174,12 +174,12 @@ struct CommandPipeline {
 
     /// True if the gathered unit may be slow, and sending it early costs the pipeline no round trip.
     @inline(__always)
-    func shouldEndUnit(_ budget: FlightBudget) -> Bool {
-        builder.mayBeSlow && isGathering && (!builder.isReadOnly || writes > 0) && units.count < budget.units / 2
+    func shouldEndBatch(_ budget: FlightBudget) -> Bool {
+        builder.mayBeSlow && isGathering && (!builder.isReadOnly || writes > 0) && batches.count < budget.batches / 2
     }
 
     /// `ticket` is 0 unless the unit is for a command that may block. `room` is the expected size in bytes.
-    mutating func beginUnit(partition: Int, ticket: UInt64, isRESP3: Bool, room: Int) {
+    mutating func beginBatch(partition: Int, ticket: UInt64, isRESP3: Bool, room: Int) {
         // Commands on two partitions only take effect in order if the first is answered before the second is sent.
         assert(isIdle || stage == .logged && partition == self.partition && ticket == 0, "the unit was admitted")
         builder.begin(partition: partition, ticket: ticket, isRESP3: isRESP3, room: room)
@@ -191,7 +191,7 @@ struct CommandPipeline {
     }
 
     /// Called with a unit that was answered.
-    mutating func recycle(_ unit: Unit) { builder.recycle(unit) }
+    mutating func recycle(_ batch: Batch) { builder.recycle(batch) }
 
     // MARK: Sending a unit
 
@@ -202,81 +202,81 @@ struct CommandPipeline {
         /// It stays, and the connection has to join the shard's queue for room.
         case queueForRoom
         /// Call `launch` and send it. With `mayBeAnsweredAtOnce`, the shard may execute it itself instead.
-        case send(Unit, mayBeAnsweredAtOnce: Bool)
+        case send(Batch, mayBeAnsweredAtOnce: Bool)
     }
 
     @inline(__always)
     mutating func depart(_ budget: FlightBudget, at now: Instant) -> Departure {
-        guard isGathering, mayFollowUnitsInFlight(budget) else { return .stay }
+        guard isGathering, mayFollowBatchesInFlight(budget) else { return .stay }
         // If all connections together have too much in flight, the unit waits, and with it everything behind it.
         // Otherwise the stream to the owner could be full, and refuse a command in the middle of a pipeline.
-        guard units.isEmpty && builder.isReadOnly || budget.allows(builder.cost) else {
-            guard units.isEmpty else { return .stay }
+        guard batches.isEmpty && builder.isReadOnly || budget.allows(builder.cost) else {
+            guard batches.isEmpty else { return .stay }
             stage = .logged
             defer { isQueuedForRoom = true }
             return isQueuedForRoom ? .stay : .queueForRoom
         }
-        let unit = builder.take(at: now)
-        return .send(unit, mayBeAnsweredAtOnce: units.isEmpty && unit.ticket == 0)
+        let batch = builder.take(at: now)
+        return .send(batch, mayBeAnsweredAtOnce: batches.isEmpty && batch.ticket == 0)
     }
 
     /// A read-only unit usually bypasses the log. Then it must be alone in flight, because a later write could overtake
     /// it. Behind an unanswered write, it goes through the log, where it sees that write. Behind reads in the log, it
     /// waits until they are answered. Otherwise a client that writes once and then only reads would never leave the
     /// log.
-    private func mayFollowUnitsInFlight(_ budget: FlightBudget) -> Bool {
-        if units.isEmpty { return true }
+    private func mayFollowBatchesInFlight(_ budget: FlightBudget) -> Bool {
+        if batches.isEmpty { return true }
         if builder.isReadOnly, writes == 0 { return false }
-        return units.count < budget.units && hasRoom(for: units, budget)
+        return batches.count < budget.batches && hasRoom(for: batches, budget)
     }
 
     /// Puts a unit in flight. Returns the number of its request, and whether it bypasses the log.
-    mutating func launch(_ unit: Unit, _ budget: inout FlightBudget) -> (request: UInt64, bypassesLog: Bool) {
+    mutating func launch(_ batch: Batch, _ budget: inout FlightBudget) -> (request: UInt64, bypassesLog: Bool) {
         assert(takesKeys, "the unit was admitted")
-        let bypassesLog = unit.isReadOnly && units.isEmpty
-        let cost = unit.bytes.count + Unit.overhead
+        let bypassesLog = batch.isReadOnly && batches.isEmpty
+        let cost = batch.bytes.count + Batch.overhead
         lastRequest += 1
-        units.add(unit, number: lastRequest, bytes: cost)
+        batches.add(batch, number: lastRequest, bytes: cost)
         budget.spend(cost)
-        if !unit.isReadOnly { writes += 1 }
-        if unit.ticket == 0 {
+        if !batch.isReadOnly { writes += 1 }
+        if batch.ticket == 0 {
             stage = bypassesLog ? .read : .logged
         } else {
             stage = .blocking
-            blocker = Blocker(ticket: KeyTicket(number: unit.ticket, partition: unit.partition), row: Int(unit.rows[0]))
+            blocker = Blocker(ticket: KeyTicket(number: batch.ticket, partition: batch.partition), row: Int(batch.rows[0]))
         }
         return (lastRequest, bypassesLog)
     }
 
     /// Notes that the unit which was just launched has the keys of a transaction with these commands.
     mutating func awaitTransaction(_ queue: [Transaction.Queued]) {
-        assert(units.count == 1 && blocker == nil, "a transaction is alone in flight")
+        assert(batches.count == 1 && blocker == nil, "a transaction is alone in flight")
         stage = .alone
         awaited = .transaction(queue)
     }
 
     /// What the connection needs of the budget while it is in the shard's queue for room.
     var neededRoom: Int {
-        if case .room = awaited { return CommandPipeline.partBytes + Unit.overhead }
+        if case .room = awaited { return CommandPipeline.partBytes + Batch.overhead }
         return builder.cost
     }
 
     /// Called when the connection leaves the shard's queue for room.
     mutating func roomCame() {
         isQueuedForRoom = false
-        if stage == .logged, units.isEmpty { stage = .idle }
+        if stage == .logged, batches.isEmpty { stage = .idle }
     }
 
     // MARK: Answers to units
 
     /// What to do for the oldest unit in flight.
-    enum UnitOutcome {
+    enum BatchOutcome {
         /// Write its replies.
-        case reply(Unit, [UInt8])
+        case reply(Batch, [UInt8])
         /// Answer each of its commands with an error. Without a reason, the replies to reads were lost in a failover.
-        case refuse(Unit, RequestError?)
+        case refuse(Batch, RequestError?)
         /// Go on with the transaction whose keys these replies are for.
-        case transaction([Transaction.Queued], Unit, [UInt8])
+        case transaction([Transaction.Queued], Batch, [UInt8])
         /// Write these replies. The command waits for a key, unless `takeServed` has its reply already.
         case block([UInt8])
         /// Close the connection, because a write may or may not have been made. No answer is better than a wrong one.
@@ -293,24 +293,24 @@ struct CommandPipeline {
     }
 
     /// Stores the answer to a unit. Returns false if there is no such unit in flight.
-    mutating func answerUnit(_ request: UInt64, _ result: Result<KeyOutcome, RequestError>) -> Bool {
-        units.answer(request, result)
+    mutating func answerBatch(_ request: UInt64, _ result: Result<KeyOutcome, RequestError>) -> Bool {
+        batches.answer(request, result)
     }
 
     /// Takes the oldest unit out of flight if it has been answered.
     @inline(__always)
-    mutating func nextOutcome(_ budget: inout FlightBudget) -> UnitOutcome? {
-        guard let (unit, result, cost) = units.next() else { return nil }
+    mutating func nextOutcome(_ budget: inout FlightBudget) -> BatchOutcome? {
+        guard let (batch, result, cost) = batches.next() else { return nil }
         budget.refund(cost)
-        if !unit.isReadOnly { writes -= 1 }
+        if !batch.isReadOnly { writes -= 1 }
         switch result {
         case .success(.replied(let replies)):
             if stage == .alone, case .transaction(let queue) = awaited {
                 land()
-                return .transaction(queue, unit, replies)
+                return .transaction(queue, batch, replies)
             }
             land()
-            return .reply(unit, replies)
+            return .reply(batch, replies)
         case .success(.waits(let replies)):
             assert(stage == .blocking, "only a unit with a ticket blocks")
             guard stage == .blocking else { return .close }
@@ -318,20 +318,20 @@ struct CommandPipeline {
             return .block(replies)
         case .success(.unknown):
             // These are reads that went through the log because they were behind a write.
-            guard unit.isReadOnly, stage != .alone else { return .close }
+            guard batch.isReadOnly, stage != .alone else { return .close }
             land()
-            return .refuse(unit, nil)
+            return .refuse(batch, nil)
         case .failure(let error):
             // A read that was not answered has changed nothing.
-            guard error.isDefinite || unit.isReadOnly else { return .close }
+            guard error.isDefinite || batch.isReadOnly else { return .close }
             land()
-            return .refuse(unit, error)
+            return .refuse(batch, error)
         }
     }
 
     /// Called when a unit has its outcome.
     private mutating func land() {
-        guard units.isEmpty else { return }
+        guard batches.isEmpty else { return }
         if stage == .alone { awaited = nil }
         if stage == .blocking { blocker = nil }
         stage = .idle
@@ -363,11 +363,11 @@ struct CommandPipeline {
     // MARK: Units and client-side caching
 
     /// The request that the newest unit has or will have. Nil if all units are answered.
-    var newestUnit: UInt64? { isGathering ? lastRequest + 1 : units.isEmpty ? nil : lastRequest }
+    var newestBatch: UInt64? { isGathering ? lastRequest + 1 : batches.isEmpty ? nil : lastRequest }
     /// All units up to this request are answered.
-    var answeredUnits: UInt64 { newestUnit == nil ? .max : lastRequest - UInt64(units.count) }
+    var answeredBatches: UInt64 { newestBatch == nil ? .max : lastRequest - UInt64(batches.count) }
 
-    func unit(inFlight request: UInt64) -> Unit? { units.request(request) }
+    func batch(inFlight request: UInt64) -> Batch? { batches.request(request) }
 
     // MARK: Publishes
 
@@ -418,7 +418,7 @@ struct CommandPipeline {
     /// and its closure would keep the connection alive.
     mutating func wait(for wait: Wait) {
         guard stage != .closed else { return }
-        assert((isIdle || stage == .alone) && units.isEmpty && !isGathering, "the command runs alone")
+        assert((isIdle || stage == .alone) && batches.isEmpty && !isGathering, "the command runs alone")
         stage = .alone
         awaited = wait
     }
@@ -447,8 +447,8 @@ struct CommandPipeline {
     /// Puts a part in flight. Returns false if there is no room for it.
     mutating func launchPart(bytes: Int, _ budget: inout FlightBudget) -> Bool {
         assert(partCost == 0, "parts go one at a time")
-        guard budget.allows(bytes + Unit.overhead) else { return false }
-        partCost = bytes + Unit.overhead
+        guard budget.allows(bytes + Batch.overhead) else { return false }
+        partCost = bytes + Batch.overhead
         budget.spend(partCost)
         return true
     }
@@ -462,7 +462,7 @@ struct CommandPipeline {
 
     /// Gives back what is in flight, and forgets everything. Later answers are ignored.
     mutating func close(_ budget: inout FlightBudget) {
-        budget.refund(units.bytes + publishes.bytes + partCost)
+        budget.refund(batches.bytes + publishes.bytes + partCost)
         self = CommandPipeline()
         stage = .closed
     }

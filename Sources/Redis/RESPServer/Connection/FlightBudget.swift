@@ -1,10 +1,10 @@
 /// How much the connections of one shard may have in flight, and how much they have.
 struct FlightBudget {
     /// The most commands and bytes of one unit.
-    let unitCommands: Int
-    let unitBytes: Int
+    let batchCommands: Int
+    let batchBytes: Int
     /// The most units, publishes and bytes that one connection has in flight.
-    let units: Int
+    let batches: Int
     let publishes: Int
     let connectionBytes: Int
     /// The most bytes of all connections together.
@@ -13,9 +13,9 @@ struct FlightBudget {
 
     /// The shards of a node share its limit evenly.
     init(_ settings: RESPSettings, shards: Int) {
-        unitCommands = settings.unitCommands
-        unitBytes = settings.unitBytes
-        units = settings.unitsUnderWay
+        batchCommands = settings.batchCommands
+        batchBytes = settings.batchBytes
+        batches = settings.batchesInFlight
         publishes = settings.publishesUnderWay
         connectionBytes = settings.bytesUnderWay
         shardBytes = settings.nodeBytesUnderWay / shards

@@ -31,13 +31,13 @@ extension RESPConnection {
         guard shard.broker.featureLevel >= KeyExport.level else {
             return fail("TRYAGAIN a file can be sent when all nodes run a version that knows how")
         }
-        let partitions = face.partitions
+        let partitions = listenerRole.partitions
         // Whoever reads the file knows its end by this mark.
         var generator = SystemRandomNumberGenerator()
         let mark = (0..<40).map { _ in UInt8.random(in: UInt8(ascii: "a")...UInt8(ascii: "z"), using: &generator) }
         emit(Array("$EOF:".utf8) + mark + Array("\r\n".utf8))
         // All partitions have the same functions.
-        let functions = unit([Array("function".utf8), Array("dump".utf8)])
+        let functions = batch([Array("function".utf8), Array("dump".utf8)])
         ask(Array(partitions.prefix(1)), functions, isReadOnly: true, isLenient: true) { replies in
             var export = KeyExport(partitions: partitions)
             let functions = replies.first.map { ReplyScanner.bulk($0[...]) } ?? []
@@ -65,11 +65,11 @@ extension RESPConnection {
 
     private func continueExport() {
         guard output.isWritable, case .export(var export, let mark) = pipeline.awaited else { return }
-        guard let (partition, unit) = export.question else {
+        guard let (partition, batch) = export.question else {
             emit(export.end() + mark)
             return completeCommand()
         }
-        ask([partition], unit, isReadOnly: true, isLenient: true) { replies in
+        ask([partition], batch, isReadOnly: true, isLenient: true) { replies in
             guard let parts = ReplyScanner.elements(replies[0]), parts.count == 2,
                 let next = ReplyScanner.bulk(replies[0][parts[0]]).flatMap({ Decimal.unsigned($0) }),
                 let rows = ReplyScanner.bulk(replies[0][parts[1]])

@@ -29,14 +29,14 @@ extension RESPConnection {
         guard let number = Decimal.integer(text), number >= 0, number < Int64(Keyspace.databaseCount) else {
             return nil
         }
-        return face.kind == .cluster && number > 0 ? nil : Int(number)
+        return listenerRole.kind == .cluster && number > 0 ? nil : Int(number)
     }
 
     func select(_ arguments: [[UInt8]]) {
         guard let number = Decimal.integer(arguments[1]) else {
             return fail("ERR value is not an integer or out of range")
         }
-        if face.kind == .cluster, number != 0 { return fail("ERR SELECT is not allowed in cluster mode") }
+        if listenerRole.kind == .cluster, number != 0 { return fail("ERR SELECT is not allowed in cluster mode") }
         guard let database = databaseNumber(arguments[1]) else { return fail("ERR DB index is out of range") }
         client.select(database)
         reply.ok()
@@ -123,7 +123,7 @@ extension RESPConnection {
     }
 
     private func writeGreeting() {
-        reply.map(face.kind == .sentinel ? 6 : 7)
+        reply.map(listenerRole.kind == .sentinel ? 6 : 7)
         reply.bulk("server")
         reply.bulk("redis")
         reply.bulk("version")
@@ -133,10 +133,10 @@ extension RESPConnection {
         reply.bulk("id")
         reply.integer(id)
         reply.bulk("mode")
-        reply.bulk(face.mode)
-        if face.kind != .sentinel {
+        reply.bulk(listenerRole.mode)
+        if listenerRole.kind != .sentinel {
             reply.bulk("role")
-            reply.bulk(face.master == nil ? "master" : "replica")
+            reply.bulk(listenerRole.master == nil ? "master" : "replica")
         }
         reply.bulk("modules")
         reply.array(0)
@@ -155,13 +155,13 @@ extension RESPConnection {
     }
 
     func asking() {
-        guard face.kind == .cluster else { return fail("ERR This instance has cluster support disabled") }
+        guard listenerRole.kind == .cluster else { return fail("ERR This instance has cluster support disabled") }
         reply.ok()
     }
 
     /// READONLY and READWRITE.
     func setReadsReplicas(_ isOn: Bool) {
-        guard face.kind == .cluster else { return fail("ERR This instance has cluster support disabled") }
+        guard listenerRole.kind == .cluster else { return fail("ERR This instance has cluster support disabled") }
         client.turn(.readsReplicas, on: isOn)
         reply.ok()
     }
@@ -185,14 +185,14 @@ extension RESPConnection {
     /// Each owner says how many replicas have everything that is committed now. That includes all writes of this
     /// connection that were answered.
     private func askForReplicas(_ wait: ReplicaWait) {
-        let query = makeQuery(face.keyPartitions, isLenient: true) { replies in
+        let query = makeQuery(listenerRole.keyPartitions, isLenient: true) { replies in
             let counts = replies.map { Decimal.integer($0.dropFirst().dropLast(2)) ?? 0 }
             var wait = wait
             wait.have = counts.min() ?? 0
             self.replicasCounted(wait)
         }
         pipeline.wait(for: .replicas(wait, query))
-        send(query, to: Array(0..<face.keyPartitions), KeyUnit(kind: .replicas).encoded(), isReadOnly: true)
+        send(query, to: Array(0..<listenerRole.keyPartitions), KeyBatch(kind: .replicas).encoded(), isReadOnly: true)
     }
 
     private func replicasCounted(_ wait: ReplicaWait) {

@@ -8,12 +8,12 @@ extension RESPConnection {
     // MARK: Sending
 
     /// Adds a command to the current unit. Returns false if the command must wait for earlier ones.
-    func addToUnit(_ command: ParsedCommand) -> Bool {
+    func addToBatch(_ command: ParsedCommand) -> Bool {
         guard pipeline.admitKeys() else { return false }
         let row = table.rows[command.row]
         var home = 0
-        if face.spreadsKeys {
-            switch face.place(of: command, readsReplicas: client.has(.readsReplicas)) {
+        if listenerRole.spreadsKeys {
+            switch listenerRole.place(of: command, readsReplicas: client.has(.readsReplicas)) {
             case .partition(let partition, _): home = partition
             case .everywhere:
                 guard settle() else { return false }
@@ -32,23 +32,23 @@ extension RESPConnection {
         }
         let mayBlock = row.flags.contains(.blocking) && asksToBlock(command)
         if mayBlock || home != pipeline.partition, !settle() { return false }
-        if pipeline.isGathering, output.skipsReply || pipeline.isUnitFull(for: command, shard.budget) {
-            sendUnit()
-            guard pipeline.admitUnit() else { return false }
+        if pipeline.isGathering, output.skipsReply || pipeline.isBatchFull(for: command, shard.budget) {
+            sendBatch()
+            guard pipeline.admitBatch() else { return false }
         }
         // All commands of a unit have the same time, so a time to live would run out during a slow one before it.
-        if pipeline.shouldEndUnit(shard.budget), row.setsDeadline(argumentCount: command.ranges.count) {
-            sendUnit()
-            guard pipeline.admitUnit() else { return false }
+        if pipeline.shouldEndBatch(shard.budget), row.setsDeadline(argumentCount: command.ranges.count) {
+            sendBatch()
+            guard pipeline.admitBatch() else { return false }
         }
         if !pipeline.isGathering {
             // Reserves memory for all of the remaining input, because most of it goes into this unit.
             let ticket = mayBlock ? shard.broker.nextTicket() : 0
-            pipeline.beginUnit(partition: home, ticket: ticket, isRESP3: version >= 3, room: command.input.count)
+            pipeline.beginBatch(partition: home, ticket: ticket, isRESP3: version >= 3, room: command.input.count)
         }
-        let writes = row.traits.contains(.logged) && !face.isReadOnly
+        let writes = row.traits.contains(.logged) && !listenerRole.isReadOnly
         if row.traits.contains(.script) {
-            let rules = scriptRules(needsLimits: !pipeline.unitHasLimits)
+            let rules = scriptRules(needsLimits: !pipeline.batchHasLimits)
             pipeline.gather(command, database: client.database, writes: writes, rules: rules)
         } else {
             pipeline.gather(command, database: client.database, writes: writes)
@@ -59,7 +59,7 @@ extension RESPConnection {
             forgetChoice(command.row)
         }
         noteTaken(command)
-        if mayBlock || output.skipsReply { sendUnit() }
+        if mayBlock || output.skipsReply { sendBatch() }
         return true
     }
 
@@ -75,51 +75,51 @@ extension RESPConnection {
     }
 
     /// Sends the current unit to its key partition, unless it must wait.
-    func sendUnit() {
+    func sendBatch() {
         guard pipeline.isGathering else { return }
         switch pipeline.depart(shard.budget, at: shard.now) {
         case .stay: break
         case .queueForRoom: shard.awaitRoom(self)
-        case .send(let unit, let mayBeAnsweredAtOnce):
-            if mayBeAnsweredAtOnce, answerAtOnce(unit) { return }
-            send(unit)
+        case .send(let batch, let mayBeAnsweredAtOnce):
+            if mayBeAnsweredAtOnce, answerAtOnce(batch) { return }
+            send(batch)
         }
     }
 
     func roomCame() {
         pipeline.roomCame()
         if case .room(let sendPart) = pipeline.awaited { return sendPart() }
-        sendUnit()
+        sendBatch()
         proceed()
     }
 
     /// Answers a unit at once if this shard owns the keys and nothing has to be asked of other nodes.
-    private func answerAtOnce(_ unit: Unit) -> Bool {
+    private func answerAtOnce(_ batch: Batch) -> Bool {
         let outcome =
-            unit.isReadOnly
-            ? shard.broker.read(keyPartition: unit.partition, unit: unit.bytes)
-            : shard.broker.write(keyPartition: unit.partition, unit: unit.bytes)
+            batch.isReadOnly
+            ? shard.broker.read(keyPartition: batch.partition, batch: batch.bytes)
+            : shard.broker.write(keyPartition: batch.partition, batch: batch.bytes)
         guard case .replied(let replies)? = outcome else {
-            if outcome == nil || unit.isReadOnly { return false }
+            if outcome == nil || batch.isReadOnly { return false }
             // The log has an entry that this program cannot apply.
             closeUnknown()
             return true
         }
         if shard.broker.hasWork { shard.calledBroker() }
         shard.readClock()
-        shard.metrics.units += 1
-        if unit.isReadOnly { shard.metrics.unitsReadOnly += 1 }
-        answer(unit, with: replies)
+        shard.metrics.batches += 1
+        if batch.isReadOnly { shard.metrics.batchesReadOnly += 1 }
+        answer(batch, with: replies)
         releaseInvalidations()
         return true
     }
 
-    func send(_ unit: Unit) {
-        let (request, bypassesLog) = pipeline.launch(unit, &shard.budget)
-        if unit.ticket != 0 { shard.beginTicket(unit.ticket, of: self) }
-        shard.metrics.units += 1
-        if bypassesLog { shard.metrics.unitsReadOnly += 1 }
-        shard.broker.execute(token(request), keyPartition: unit.partition, unit: unit.bytes, isReadOnly: bypassesLog)
+    func send(_ batch: Batch) {
+        let (request, bypassesLog) = pipeline.launch(batch, &shard.budget)
+        if batch.ticket != 0 { shard.beginTicket(batch.ticket, of: self) }
+        shard.metrics.batches += 1
+        if bypassesLog { shard.metrics.batchesReadOnly += 1 }
+        shard.broker.execute(token(request), keyPartition: batch.partition, batch: batch.bytes, isReadOnly: bypassesLog)
         shard.calledBroker()
     }
 
@@ -127,28 +127,28 @@ extension RESPConnection {
 
     func keysAnswered(_ request: UInt64, _ result: Result<KeyOutcome, RequestError>) {
         if let query = pipeline.query { return queryAnswered(query, request, result) }
-        guard pipeline.answerUnit(request, result) else { return }
+        guard pipeline.answerBatch(request, result) else { return }
         while let outcome = pipeline.nextOutcome(&shard.budget) {
             let isAnswered = carryOut(outcome)
             releaseInvalidations()
             guard isAnswered else { return }
         }
-        sendUnit()
+        sendBatch()
         proceed()
     }
 
     /// Returns false if the connection is closed or waits for a key, or if a transaction's next step has taken over.
     @inline(__always)
-    private func carryOut(_ outcome: CommandPipeline.UnitOutcome) -> Bool {
+    private func carryOut(_ outcome: CommandPipeline.BatchOutcome) -> Bool {
         switch outcome {
-        case .reply(let unit, let replies):
-            answer(unit, with: replies)
+        case .reply(let batch, let replies):
+            answer(batch, with: replies)
             return true
-        case .refuse(let unit, let error):
-            refuse(unit, because: error)
+        case .refuse(let batch, let error):
+            refuse(batch, because: error)
             return true
-        case .transaction(let queue, let unit, let replies):
-            transactionAnswered(queue, withoutNotes(replies), since: unit.started)
+        case .transaction(let queue, let batch, let replies):
+            transactionAnswered(queue, withoutNotes(replies), since: batch.started)
         case .block(let replies):
             emit(replies)
             if let served = pipeline.takeServed() { carryOut(served) } else { finishIfEnded() }
@@ -157,26 +157,26 @@ extension RESPConnection {
         return false
     }
 
-    private func answer(_ unit: Unit, with told: [UInt8]) {
+    private func answer(_ batch: Batch, with told: [UInt8]) {
         let replies = withoutNotes(told)
-        account(unit, replies)
-        if unit.ticket != 0 { shard.endTicket(unit.ticket) }
-        answer(replies, commands: unit.rows.count)
-        pipeline.recycle(unit)
+        account(batch, replies)
+        if batch.ticket != 0 { shard.endTicket(batch.ticket) }
+        answer(replies, commands: batch.rows.count)
+        pipeline.recycle(batch)
     }
 
     /// Answers every command of a unit that was not executed with the same error.
-    private func refuse(_ unit: Unit, because error: RequestError?) {
-        if unit.ticket != 0 { shard.endTicket(unit.ticket) }
+    private func refuse(_ batch: Batch, because error: RequestError?) {
+        if batch.ticket != 0 { shard.endTicket(batch.ticket) }
         let lost = "TRYAGAIN the replies were too long to be kept for a new owner, nothing was changed"
         let text = error.map { keysText(of: $0) } ?? lost
         var writer = RESPWriter(version: version)
-        for row in unit.rows {
+        for row in batch.rows {
             writer.error(text)
             shard.metrics.commands[Int(row)].rejected += 1
         }
         shard.metrics.countError(writer.bytes)
-        answer(writer.bytes, commands: unit.rows.count)
+        answer(writer.bytes, commands: batch.rows.count)
     }
 
     /// Redis's error code for a disk that accepts no more data.
@@ -185,7 +185,7 @@ extension RESPConnection {
     /// Returns the error for a command that was certainly not executed.
     private func keysText(of error: RequestError) -> String {
         if error == .tooLong {
-            return "ERR too long: a command or transaction may have \(KeyUnit.byteLimit) bytes; nothing was done"
+            return "ERR too long: a command or transaction may have \(KeyBatch.byteLimit) bytes; nothing was done"
         }
         if error == .noRoom { return RESPConnection.noRoom }
         if error == .noMemory { return "OOM command not allowed: the memory of a node that keeps these keys is full" }
@@ -196,20 +196,20 @@ extension RESPConnection {
             case .timeout: "timeout: the owner of these keys is held up, probably by slow commands (see SLOWLOG)"
             default: "no quorum for these keys"
             }
-        return face.kind == .cluster
+        return listenerRole.kind == .cluster
             ? "CLUSTERDOWN The cluster is down: \(why), nothing was done" : "LOADING \(why), nothing was done"
     }
 
     /// Counts a unit's commands, and notes big keys and slow commands.
-    private func account(_ unit: Unit, _ replies: [UInt8]) {
-        let total = (shard.now - unit.started).nanoseconds / 1000
-        let each = unit.rows.count == 1 ? total : total / UInt64(unit.rows.count)
+    private func account(_ batch: Batch, _ replies: [UInt8]) {
+        let total = (shard.now - batch.started).nanoseconds / 1000
+        let each = batch.rows.count == 1 ? total : total / UInt64(batch.rows.count)
         let shortest = shard.settings.bigKeys.shortest
         var large: [BigKeys.Reply] = []
         replies.withUnsafeBytes { raw in
             var start = 0
-            for (index, row) in unit.rows.enumerated() {
-                let end = index == unit.rows.count - 1 ? raw.count : ReplyScanner.end(raw, from: start) ?? raw.count
+            for (index, row) in batch.rows.enumerated() {
+                let end = index == batch.rows.count - 1 ? raw.count : ReplyScanner.end(raw, from: start) ?? raw.count
                 let reply = UnsafeRawBufferPointer(rebasing: raw[start..<end])
                 shard.metrics.count(Int(row), microseconds: each, reply: reply)
                 if reply.count >= shortest {
@@ -221,10 +221,10 @@ extension RESPConnection {
                 start = end
             }
         }
-        if !large.isEmpty { shard.noteBigKeys(in: unit, large, database: client.database, microseconds: each) }
+        if !large.isEmpty { shard.noteBigKeys(in: batch, large, database: client.database, microseconds: each) }
         let threshold = shard.settings.slowerThan
-        guard threshold >= 0, each >= UInt64(threshold), unit.ticket == 0 else { return }
-        for call in unit.calls { noteSlow(each, RESPConnection.shortened(call)) }
+        guard threshold >= 0, each >= UInt64(threshold), batch.ticket == 0 else { return }
+        for call in batch.calls { noteSlow(each, RESPConnection.shortened(call)) }
     }
 
     // MARK: Waiting for a key
@@ -249,14 +249,14 @@ extension RESPConnection {
     /// command. With `isLenient`, a partition that fails has an empty reply instead.
     func ask(
         _ partitions: [Int],
-        _ unit: [UInt8],
+        _ batch: [UInt8],
         isReadOnly: Bool,
         isLenient: Bool = false,
         _ done: @escaping ([[UInt8]]) -> Void
     ) {
         let query = makeQuery(partitions.count, isLenient: isLenient, done)
         pipeline.wait(for: .query(query))
-        send(query, to: partitions, unit, isReadOnly: isReadOnly)
+        send(query, to: partitions, batch, isReadOnly: isReadOnly)
     }
 
     /// Makes a query about `count` key partitions. The pipeline must wait for it before it is sent.
@@ -264,10 +264,10 @@ extension RESPConnection {
         KeyQuery(first: pipeline.reserveRequests(count), count: count, isLenient: isLenient, done)
     }
 
-    func send(_ query: KeyQuery, to partitions: [Int], _ unit: [UInt8], isReadOnly: Bool) {
+    func send(_ query: KeyQuery, to partitions: [Int], _ batch: [UInt8], isReadOnly: Bool) {
         for (index, partition) in partitions.enumerated() {
             let token = token(query.first + UInt64(index))
-            shard.broker.execute(token, keyPartition: partition, unit: unit, isReadOnly: isReadOnly)
+            shard.broker.execute(token, keyPartition: partition, batch: batch, isReadOnly: isReadOnly)
         }
         shard.calledBroker()
         if partitions.isEmpty { query.finish() }
@@ -309,15 +309,15 @@ extension RESPConnection {
     /// Otherwise a push that follows it, at whichever node, could be popped for one of them.
     func awaitEnd(of tickets: [KeyTicket], then done: @escaping () -> Void) {
         guard !tickets.isEmpty, isOpen else { return done() }
-        let unit = KeyUnit(kind: .cancel, tickets: tickets.prefix(KeyUnit.itemsMax).map(\.number))
-        ask(Set(tickets.map(\.partition)).sorted(), unit.encoded(), isReadOnly: false, isLenient: true) { _ in done() }
+        let batch = KeyBatch(kind: .cancel, tickets: tickets.prefix(KeyBatch.itemsMax).map(\.number))
+        ask(Set(tickets.map(\.partition)).sorted(), batch.encoded(), isReadOnly: false, isLenient: true) { _ in done() }
     }
 
     /// Encodes a unit of one command.
-    func unit(_ arguments: [[UInt8]]) -> [UInt8] {
-        var unit = KeyUnit(kind: .commands)
-        unit.isRESP3 = version >= 3
-        unit.items = [.command(database: client.database, arguments: arguments)]
-        return unit.encoded()
+    func batch(_ arguments: [[UInt8]]) -> [UInt8] {
+        var batch = KeyBatch(kind: .commands)
+        batch.isRESP3 = version >= 3
+        batch.items = [.command(database: client.database, arguments: arguments)]
+        return batch.encoded()
     }
 }

@@ -22,7 +22,7 @@ extension RESPConnection {
         begin(row, arguments)
         sendParts(of: withScriptRules(row, arguments), to: partition) { run in
             _ = self.pipeline.takeParts()
-            self.ask([partition], self.unit(run), isReadOnly: false) { replies in
+            self.ask([partition], self.batch(run), isReadOnly: false) { replies in
                 self.reply.raw(self.withoutNotes(replies[0]))
                 self.forgetReads(row, arguments)
                 self.completeCommand()
@@ -42,7 +42,7 @@ extension RESPConnection {
     /// Sends the arguments, and passes the command that runs them to `done`. An error ends the current command.
     func sendParts(of arguments: [[UInt8]], to partition: Int, _ done: @escaping ([[UInt8]]) -> Void) {
         var writer = ByteWriter(capacity: arguments.reduce(8) { $0 + $1.count + 8 })
-        KeyUnit.write(arguments, to: &writer)
+        KeyBatch.write(arguments, to: &writer)
         let ticket = KeyTicket(number: shard.broker.nextTicket(), partition: partition)
         pipeline.beginParts(ticket)
         sendPart(writer.bytes[...], of: ticket, done)
@@ -54,12 +54,12 @@ extension RESPConnection {
             pipeline.wait(for: .room { self.sendPart(rest, of: ticket, done) })
             return shard.awaitRoom(self)
         }
-        var unit = KeyUnit(kind: .commands)
-        unit.ticket = ticket.number
+        var batch = KeyBatch(kind: .commands)
+        batch.ticket = ticket.number
         let words = [Array(".part".utf8), Decimal.bytes(of: Int64(rest.startIndex)), Array(part)]
-        unit.items = [.command(database: client.database, arguments: words)]
+        batch.items = [.command(database: client.database, arguments: words)]
         // A part that was not taken has changed nothing, so it does not matter why.
-        ask([ticket.partition], unit.encoded(), isReadOnly: false, isLenient: true) { replies in
+        ask([ticket.partition], batch.encoded(), isReadOnly: false, isLenient: true) { replies in
             self.pipeline.landPart(&self.shard.budget)
             guard replies[0].starts(with: "$16\r\n".utf8) else {
                 self.dropParts()

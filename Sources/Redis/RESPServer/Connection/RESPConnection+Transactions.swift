@@ -75,9 +75,9 @@ extension RESPConnection {
         }
     }
 
-    private func place(_ row: Int, _ arguments: [[UInt8]]) -> Face.Place {
-        guard face.spreadsKeys else { return .partition(0, slot: nil) }
-        return face.place(row, arguments, readsReplicas: client.has(.readsReplicas))
+    private func place(_ row: Int, _ arguments: [[UInt8]]) -> ListenerRole.Place {
+        guard listenerRole.spreadsKeys else { return .partition(0, slot: nil) }
+        return listenerRole.place(row, arguments, readsReplicas: client.has(.readsReplicas))
     }
 
     // MARK: WATCH
@@ -89,18 +89,18 @@ extension RESPConnection {
         var known = Set(transaction.watches.lazy.filter { $0.watch.database == database }.map(\.watch.key))
         for key in arguments.dropFirst() {
             let slot = HashSlot.slot(of: key)
-            let home = face.partition(ofSlot: slot)
-            if face.kind == .cluster {
+            let home = listenerRole.partition(ofSlot: slot)
+            if listenerRole.kind == .cluster {
                 if let first = wanted.first, first.slot != slot {
-                    return fail(Face.crossSlot)
+                    return fail(ListenerRole.crossSlot)
                 }
-                if case .refused(let text) = face.place(of: slot, mayReadReplica: false) { return fail(text) }
+                if case .refused(let text) = listenerRole.place(of: slot, mayReadReplica: false) { return fail(text) }
             }
             guard known.insert(key).inserted else { continue }
             guard transaction.watches.count + wanted.count < settings.watchedKeys else {
                 return fail("ERR too many watched keys: at most \(settings.watchedKeys)")
             }
-            let watch = KeyUnit.Watch(database: database, key: key, version: 0)
+            let watch = KeyBatch.Watch(database: database, key: key, version: 0)
             wanted.append(WatchedKey(partition: home, slot: slot, watch: watch))
         }
         askVersions(Dictionary(grouping: wanted, by: \.partition).sorted { $0.key > $1.key }.map(\.value))
@@ -113,9 +113,9 @@ extension RESPConnection {
             reply.ok()
             return completeCommand()
         }
-        var unit = KeyUnit(kind: .versions)
-        unit.keys = here.map { ($0.watch.database, $0.watch.key) }
-        ask([home], unit.encoded(), isReadOnly: true) { replies in
+        var batch = KeyBatch(kind: .versions)
+        batch.keys = here.map { ($0.watch.database, $0.watch.key) }
+        ask([home], batch.encoded(), isReadOnly: true) { replies in
             let isWhole = replies[0].withUnsafeBytes { raw in
                 var reader = ByteReader(raw)
                 for index in here.indices {
@@ -155,12 +155,12 @@ extension RESPConnection {
             switch queued.place ?? place(queued.row, queued.arguments) {
             case .partition(let partition, let slot):
                 guard let slot else { continue }
-                if let known = home, known.partition != partition || face.kind == .cluster && known.slot != slot {
-                    return fail(Face.crossSlot)
+                if let known = home, known.partition != partition || listenerRole.kind == .cluster && known.slot != slot {
+                    return fail(ListenerRole.crossSlot)
                 }
                 home = (partition, slot)
             case .everywhere:
-                if face.keyPartitions > 1 {
+                if listenerRole.keyPartitions > 1 {
                     return fail(
                         "ERR \(table.commands[queued.row].name) in a transaction needs a single key partition"
                     )
@@ -170,7 +170,7 @@ extension RESPConnection {
         }
         let partition = home?.partition ?? watched.first?.partition ?? 0
         guard watched.allSatisfy({ $0.partition == partition }) else {
-            return fail(Face.crossSlot)
+            return fail(ListenerRole.crossSlot)
         }
         runTransaction(transaction.queue, watched, partition)
     }
@@ -195,7 +195,7 @@ extension RESPConnection {
             if queued.isKeys {
                 if isAudited(queued.row) { audit(queued.row, queued.arguments) }
                 commands.append((current, queued.run ?? withScriptRules(queued.row, queued.arguments)))
-                let isLogged = table.rows[queued.row].traits.contains(.logged) && !face.isReadOnly
+                let isLogged = table.rows[queued.row].traits.contains(.logged) && !listenerRole.isReadOnly
                 if isLogged || queued.run != nil { isReadOnly = false }
             } else if table.commands[queued.row].name == "select",
                 let number = databaseNumber(queued.arguments[1])
@@ -204,13 +204,13 @@ extension RESPConnection {
             }
         }
         if commands.isEmpty, watched.isEmpty { return beginMixedTransaction(queue, keyReplies: []) }
-        var sent = KeyUnit(kind: .commands)
+        var sent = KeyBatch(kind: .commands)
         sent.isRESP3 = version >= 3
         sent.items = [.transaction(watches: watched.map(\.watch), commands: commands)]
         _ = pipeline.takeParts()
         let rows = [UInt16(commandInHand.row)]
         send(
-            Unit(
+            Batch(
                 rows: rows,
                 bytes: sent.encoded(),
                 partition: partition,

@@ -19,7 +19,7 @@ final class RESPConnection: ByteStreamHandler {
     let shard: RESPEdge
     let stream: any ByteStreamOutput
     let session: SessionID
-    let face: Face
+    let listenerRole: ListenerRole
 
     var client: ClientFacts
     var pipeline = CommandPipeline()
@@ -45,18 +45,18 @@ final class RESPConnection: ByteStreamHandler {
     /// True if a drain has told the client to go. No more commands are taken, except those of an open transaction.
     private var isLeaving = false
 
-    init(shard: RESPEdge, stream: any ByteStreamOutput, session: SessionID, face: Face, client: ClientFacts) {
+    init(shard: RESPEdge, stream: any ByteStreamOutput, session: SessionID, listenerRole: ListenerRole, client: ClientFacts) {
         self.shard = shard
         self.stream = stream
         self.session = session
-        self.face = face
+        self.listenerRole = listenerRole
         self.client = client
     }
 
     var isOpen: Bool { phase == .open }
     var id: UInt64 { client.id }
     var settings: RESPSettings { shard.settings }
-    var table: ServerTable { shard.table }
+    var table: CommandRegistry { shard.table }
     var version: UInt8 { reply.version }
     var isSubscriber: Bool { !subscriptions.isEmpty }
     var context: CommandContext { CommandContext(self) }
@@ -82,7 +82,7 @@ final class RESPConnection: ByteStreamHandler {
                 break taking
             }
         }
-        sendUnit()
+        sendBatch()
         isTakingInput = false
         if !isOpen { consumed = bytes.count }
         shard.metrics.bytesIn &+= UInt64(consumed)
@@ -130,7 +130,7 @@ final class RESPConnection: ByteStreamHandler {
     /// Returns true if everything before the command in the parser is answered. The current unit is sent first, and may
     /// be answered at once.
     func settle() -> Bool {
-        sendUnit()
+        sendBatch()
         return pipeline.admitAlone()
     }
 
@@ -159,7 +159,7 @@ final class RESPConnection: ByteStreamHandler {
     /// Returns false if the command in `parser.arguments` was not taken. It is then offered again.
     private func dispatch(_ input: UnsafeRawBufferPointer) -> Bool {
         let ranges = parser.arguments
-        guard let called = table.find(UnsafeRawBufferPointer(rebasing: input[ranges[0]])), face.shows(called) else {
+        guard let called = table.find(UnsafeRawBufferPointer(rebasing: input[ranges[0]])), listenerRole.shows(called) else {
             return refuse(nil, unknownCommand(input, ranges))
         }
         guard table.rows[called].accepts(argumentCount: ranges.count) else {
@@ -172,7 +172,7 @@ final class RESPConnection: ByteStreamHandler {
         }
         let command = ParsedCommand(row: row, input: input, ranges: ranges)
         let traits = table.rows[row].traits
-        if traits.contains(.leveled) || face.isReadOnly, let error = face.refusal(of: command) {
+        if traits.contains(.leveled) || listenerRole.isReadOnly, let error = listenerRole.refusal(of: command) {
             return refuse(called, error)
         }
         if !client.isAuthenticated, !table.rows[called].flags.contains(.noAuth) {
@@ -200,7 +200,7 @@ final class RESPConnection: ByteStreamHandler {
             return true
         }
         if shard.pause != nil, isPaused(row) { return waitForPause() }
-        if traits.contains(.keys) { return addToUnit(command) }
+        if traits.contains(.keys) { return addToBatch(command) }
         if traits.contains(.publish) { return takePublish(command) }
         guard settle() else { return false }
         run(row, command.arguments)

@@ -4,7 +4,7 @@ import Keys
 struct WatchedKey {
     var partition: Int
     var slot: UInt32
-    var watch: KeyUnit.Watch
+    var watch: KeyBatch.Watch
 }
 
 /// What a connection keeps for its next EXEC: the keys of WATCH, and the commands since MULTI.
@@ -19,7 +19,7 @@ struct Transaction {
         var run: [[UInt8]]?
         /// Whose rules are in `run`.
         var user: RedisUser?
-        var place: Face.Place?
+        var place: ListenerRole.Place?
     }
 
     /// True between MULTI and EXEC.

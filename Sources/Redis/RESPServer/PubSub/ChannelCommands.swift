@@ -7,7 +7,7 @@ import Rooms
 /// The subcommands of PUBSUB.
 extension CommandContext {
     func pubsub(_ arguments: [[UInt8]]) {
-        let isPerNode = face.kind != .standalone
+        let isPerNode = listenerRole.kind != .standalone
         switch subcommand {
         case "channels":
             let pattern = arguments.count > 2 ? Glob(arguments[2]) : nil

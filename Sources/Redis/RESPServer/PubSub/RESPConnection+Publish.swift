@@ -45,7 +45,7 @@ extension RESPConnection {
         _ name: UnsafeRawBufferPointer,
         _ payload: UnsafeRawBufferPointer
     ) -> Result<Int, RequestError>? {
-        if face.kind == .sentinel { return .success(0) }
+        if listenerRole.kind == .sentinel { return .success(0) }
         guard !name.isEmpty, name.count <= settings.channelBytes, !ChannelName.isReserved(name) else {
             return .failure(.notStored)
         }

@@ -22,7 +22,7 @@ extension RESPConnection {
     }
 
     /// The events of the Sentinel face come from the shard itself.
-    private var hasBroker: Bool { face.kind != .sentinel }
+    private var hasBroker: Bool { listenerRole.kind != .sentinel }
 
     private func patternsError(_ names: [[UInt8]]) -> String? {
         if let error = countError(names.count) { return error }
@@ -34,9 +34,9 @@ extension RESPConnection {
         for name in names {
             if let error = channelError(name, kind) { return error }
         }
-        if kind == .shard, face.kind == .cluster, let first = names.first {
+        if kind == .shard, listenerRole.kind == .cluster, let first = names.first {
             let slot = HashSlot.slot(of: first)
-            if names.contains(where: { HashSlot.slot(of: $0) != slot }) { return Face.crossSlot }
+            if names.contains(where: { HashSlot.slot(of: $0) != slot }) { return ListenerRole.crossSlot }
         }
         return countError(names.count)
     }

@@ -130,7 +130,7 @@ extension RESPConnection {
     /// Returns the keys that the commands of a unit in flight name.
     func keysNamed(by request: UInt64) -> Set<[UInt8]> {
         var named: Set<[UInt8]> = []
-        for call in pipeline.unit(inFlight: request)?.calls ?? [] {
+        for call in pipeline.batch(inFlight: request)?.calls ?? [] {
             guard let row = call[0].withUnsafeBytes({ table.find($0) }) else { continue }
             for key in table.commands[row].keyPositions(call) ?? [] { named.insert(call[key.index]) }
         }
@@ -141,14 +141,14 @@ extension RESPConnection {
 
     /// Tells the client what to drop, behind the replies to everything that was sent before.
     func invalidate(_ invalidation: Invalidation) {
-        guard let unit = pipeline.newestUnit else { return send(invalidation) }
-        tracking.hold(invalidation, behind: unit)
+        guard let batch = pipeline.newestBatch else { return send(invalidation) }
+        tracking.hold(invalidation, behind: batch)
     }
 
     /// Called when a unit was answered.
     func releaseInvalidations() {
         guard tracking.holdsInvalidations else { return }
-        let answered = pipeline.answeredUnits
+        let answered = pipeline.answeredBatches
         while let next = tracking.nextInvalidation(answered: answered) { send(next) }
     }
 

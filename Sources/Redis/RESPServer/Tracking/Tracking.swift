@@ -163,10 +163,10 @@ struct Tracking {
     var holdsInvalidations: Bool { !held.isEmpty }
 
     /// Keeps an invalidation until the unit with this request is answered.
-    mutating func hold(_ invalidation: Invalidation, behind unit: UInt64) { held.add(invalidation, behind: unit) }
+    mutating func hold(_ invalidation: Invalidation, behind batch: UInt64) { held.add(invalidation, behind: batch) }
 
     /// Returns the oldest invalidation that may be written when all units up to this request are answered.
-    mutating func nextInvalidation(answered unit: UInt64) -> Invalidation? { held.next(answered: unit) }
+    mutating func nextInvalidation(answered batch: UInt64) -> Invalidation? { held.next(answered: batch) }
 }
 
 /// What a client has to drop from its cache.
@@ -200,7 +200,7 @@ enum Invalidation: Equatable, Sendable {
 /// A reply may be older than a change that the client hears of. If the client heard of the change first, it would keep
 /// the old value for good. So whatever arrives while a unit is in flight is written behind that unit's replies.
 struct HeldInvalidations {
-    private var rows: Deque<(unit: UInt64, invalidation: Invalidation)> = []
+    private var rows: Deque<(batch: UInt64, invalidation: Invalidation)> = []
     private var bytes = 0
 
     /// If the names of the keys take more, the client has to drop everything instead.
@@ -209,21 +209,21 @@ struct HeldInvalidations {
     var isEmpty: Bool { rows.isEmpty }
 
     /// - Parameter unit: the number of the last unit that must be answered first.
-    mutating func add(_ invalidation: Invalidation, behind unit: UInt64) {
-        if let last = rows.last, last.unit == unit, last.invalidation == .everything { return }
+    mutating func add(_ invalidation: Invalidation, behind batch: UInt64) {
+        if let last = rows.last, last.batch == batch, last.invalidation == .everything { return }
         if case .keys(let keys) = invalidation {
             bytes += keys.reduce(64) { $0 + $1.count + 32 }
-            if bytes <= HeldInvalidations.byteLimit { return rows.append((unit, invalidation)) }
+            if bytes <= HeldInvalidations.byteLimit { return rows.append((batch, invalidation)) }
         }
         // One row for each unit in flight may be left. They are few.
         rows.removeAll { $0.invalidation != .everything }
-        rows.append((unit, .everything))
+        rows.append((batch, .everything))
         bytes = 0
     }
 
     /// Removes and returns the oldest invalidation if all units that it has to follow are answered.
-    mutating func next(answered unit: UInt64) -> Invalidation? {
-        guard let first = rows.first, first.unit <= unit else { return nil }
+    mutating func next(answered batch: UInt64) -> Invalidation? {
+        guard let first = rows.first, first.batch <= batch else { return nil }
         rows.removeFirst()
         if rows.isEmpty { bytes = 0 }
         return first.invalidation

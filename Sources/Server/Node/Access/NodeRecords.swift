@@ -23,7 +23,7 @@ final class NodeRecords: @unchecked Sendable {
     /// Users whose tokens are revoked: since when, and how long that is remembered.
     static let revoked = Array("revoked/".utf8)
     /// A change that has not taken effect by then is given up.
-    private static let patience = Interval.seconds(5)
+    private static let timeout = Interval.seconds(5)
 
     enum Outcome: Sendable {
         case done
@@ -237,7 +237,7 @@ final class NodeRecords: @unchecked Sendable {
         _ done: @escaping @Sendable (Outcome) -> Void
     ) {
         lastNumber += 1
-        let deadline = MonotonicClock.now() + NodeRecords.patience
+        let deadline = MonotonicClock.now() + NodeRecords.timeout
         pending[lastNumber] = Pending(rows: rows, revision: revision, deadline: deadline, done: done)
         request(lastNumber, by: runtime)
     }

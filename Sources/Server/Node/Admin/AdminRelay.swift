@@ -25,7 +25,7 @@ final class AdminRelay: @unchecked Sendable {
     private static let featureLevel: UInt16 = 2
     /// How long to wait for the answer. Shorter than the timeout of the client that asks, so that it sees the reason.
     /// Commands that change something may wait for a disk or a majority.
-    private static func patience(_ request: AdminRequest) -> Interval {
+    private static func timeout(_ request: AdminRequest) -> Interval {
         request.isPost ? .seconds(10) : .milliseconds(2500)
     }
 
@@ -56,17 +56,17 @@ final class AdminRelay: @unchecked Sendable {
     // MARK: Asking
 
     /// Returns the answer of the node `name`, or this node's reason why there is none. Can be called from any thread.
-    func pass(_ request: AdminRequest, to name: String, within patience: Interval? = nil) async -> AdminReply {
-        let patience = patience ?? AdminRelay.patience(request)
+    func pass(_ request: AdminRequest, to name: String, within timeout: Interval? = nil) async -> AdminReply {
+        let timeout = timeout ?? AdminRelay.timeout(request)
         return await withCheckedContinuation { continuation in
-            loop.execute { self.begin(request, name, patience) { continuation.resume(returning: $0) } }
+            loop.execute { self.begin(request, name, timeout) { continuation.resume(returning: $0) } }
         }
     }
 
     private func begin(
         _ request: AdminRequest,
         _ name: String,
-        _ patience: Interval,
+        _ timeout: Interval,
         _ done: @escaping @Sendable (AdminReply) -> Void
     ) {
         func refuse(_ status: UInt16, _ reason: String) {
@@ -88,8 +88,8 @@ final class AdminRelay: @unchecked Sendable {
         guard waiting.count < AdminRelay.most else { return refuse(503, "too many requests for other nodes at once") }
         let token = nextToken
         nextToken += 1
-        let alarm = loop.scheduleTask(in: .nanoseconds(Int64(patience.nanoseconds))) { [self] in
-            end(token) { "\($0) has not answered \(own) within \(patience.milliseconds) ms" }
+        let alarm = loop.scheduleTask(in: .nanoseconds(Int64(timeout.nanoseconds))) { [self] in
+            end(token) { "\($0) has not answered \(own) within \(timeout.milliseconds) ms" }
         }
         waiting[token] = Waiter(peer: peer, name: name, alarm: alarm, done: done)
         mesh.send(to: peer, .adminRequest(token: token, request))

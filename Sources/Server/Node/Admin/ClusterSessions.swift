@@ -17,7 +17,7 @@ final class ClusterSessions: Sendable {
     /// How long a subscription may wait for the room's owner before the call is answered. It waits on after that.
     private static let joinTime = Interval.milliseconds(1500)
     /// How long another node has for its answer.
-    private static let patience = Interval.seconds(3)
+    private static let timeout = Interval.seconds(3)
 
     private let setup: NodeSetup
     private let identity: String
@@ -52,7 +52,7 @@ final class ClusterSessions: Sendable {
         defer { turns.end() }
         async let own = askHere(call)
         var report = SessionReport()
-        for part in await peers.ask(call, within: ClusterSessions.patience) + [own] { report.add(part, of: call) }
+        for part in await peers.ask(call, within: ClusterSessions.timeout) + [own] { report.add(part, of: call) }
         guard !report.hasTooManyRooms else {
             return .failure(ClientError(code: 107, message: "there are too many rooms for one answer: use a pattern"))
         }

@@ -11,7 +11,7 @@ protocol SessionPeers: Sendable {
     /// Returns why calls cannot be passed on, or nil.
     func refusal() -> ClientError?
     /// Returns the reports of all other nodes. One that does not answer in time has a report that says so.
-    func ask(_ call: SessionCall, within patience: Interval) async -> [SessionReport]
+    func ask(_ call: SessionCall, within timeout: Interval) async -> [SessionReport]
 }
 
 extension SessionReport {
@@ -40,12 +40,12 @@ struct MeshSessionPeers: SessionPeers {
         return ClientError(code: 108, message: message)
     }
 
-    func ask(_ call: SessionCall, within patience: Interval) async -> [SessionReport] {
+    func ask(_ call: SessionCall, within timeout: Interval) async -> [SessionReport] {
         let request = AdminRequest(call)
         return await withTaskGroup(of: SessionReport.self) { group in
             for name in others {
                 group.addTask {
-                    guard let reply = await relay?.pass(request, to: name, within: patience), reply.status == 200,
+                    guard let reply = await relay?.pass(request, to: name, within: timeout), reply.status == 200,
                         let report = try? reply.body.decoded({ (reader) throws(DecodeError) in
                             try SessionReport(from: &reader)
                         })

@@ -28,7 +28,7 @@ final class NodeBackup: Sendable {
     /// The maximum number of checkpoints. Each keeps files on the disk that the log no longer needs.
     private static let most = 2
     /// A checkpoint that nobody has read for this long is removed.
-    private static let patience = Interval.seconds(120)
+    private static let timeout = Interval.seconds(120)
     /// How long to wait for another node during a cut.
     private static let stepTime = Interval.milliseconds(200)
     /// The first feature level whose programs know these requests, and the control group's `mark`.
@@ -265,7 +265,7 @@ final class NodeBackup: Sendable {
         }
         guard isWanted else { return remove(id) }
         while let lastUse = held.withLock({ $0[id]?.lastUse }) {
-            guard MonotonicClock.now() - lastUse < NodeBackup.patience else { return close(id) }
+            guard MonotonicClock.now() - lastUse < NodeBackup.timeout else { return close(id) }
             try? await Task.sleep(for: .seconds(5))
         }
     }

@@ -28,7 +28,7 @@ struct RestoreCalls: Sendable {
 
     private static func ask(_ call: RestoreCall, _ runtime: ShardRuntime, _ done: @escaping (Outcome) -> Void) {
         let hub = runtime.broker.hub
-        guard hub.takesOrders else { return done(refusal(.noOrders)) }
+        guard hub.acceptsOperations else { return done(refusal(.operationsUnsupported)) }
         // Members with older programs could not read who has written something.
         let keepsAuthors = runtime.broker.featureLevel >= 4
         func send(_ count: Int, _ request: (RequestToken) -> Void) {
@@ -49,14 +49,14 @@ struct RestoreCalls: Sendable {
                 if !keepsAuthors { command.author = .unknown }
                 hub.change(token, command)
             }
-        case .order(let orders):
-            send(orders.count) { token in
-                var order = orders[Int(token.command)]
-                if !keepsAuthors, case .schedule(let room, var message, let delay) = order {
+        case .operation(let operations):
+            send(operations.count) { token in
+                var operation = operations[Int(token.command)]
+                if !keepsAuthors, case .schedule(let room, var message, let delay) = operation {
                     message.author = .unknown
-                    order = .schedule(room, message, delay: delay)
+                    operation = .schedule(room, message, delay: delay)
                 }
-                hub.order(token, order)
+                hub.perform(token, operation)
             }
         }
     }
@@ -86,7 +86,7 @@ struct RestoreCalls: Sendable {
         switch error {
         case .notStored: refuse(409, "its namespace stores no messages: give it another class")
         case .messageTooLarge(let limit): refuse(409, "a message has more than the \(limit) bytes that the node takes")
-        case .noOrders: refuse(503, "the cluster is below feature level 3, or its rooms are still in Redis")
+        case .operationsUnsupported: refuse(503, "the cluster is below feature level 3, or its rooms are still in Redis")
         case .noQuorum: refuse(503, "a partition has no majority: see vencejo status")
         case .noRoom: refuse(503, "the disks are full")
         default: refuse(503, "the cluster is too busy (\(error))")

@@ -39,7 +39,7 @@ package struct NodeRecovery {
         let founders = formation.map { made in made.expected.compactMap { made.members[$0] } } ?? []
         let voters = Array(founders.prefix(Broker.controlVotersMax))
         let base = Membership(voters: voters, learners: founders.filter { !voters.contains($0) })
-        var copies: [SurvivingCopy] = []
+        var copies: [SurvivingReplica] = []
         var control: ControlState?
         // The groups are sorted. The control group comes first, because its state has the initial members of the other
         // groups.
@@ -103,7 +103,7 @@ package struct NodeRecovery {
         record.isUnconfirmed = false
         record.membersVersion = 0
         try store.writeMeta(DirectoryRecord.file, record.encoded)
-        try NodeMarks.forgetPeers(in: store)
+        try NodeWatermarks.forgetPeers(in: store)
         DirectoryRecord.removeSigns(in: directory)
     }
 

@@ -35,7 +35,7 @@ struct NodeStorage: Sendable {
     /// The machine was started since the node last ran.
     let hasRebooted: Bool
     let directory: NodeDirectory
-    let marks: NodeMarks
+    let marks: NodeWatermarks
     let heldLog: HeldLog
 
     /// Opens the data directory, and returns the recovered state of each replica. `onFlush` is called on the log's
@@ -125,7 +125,7 @@ struct NodeStorage: Sendable {
         if let members { try NodeStorage.checkMode(setup, members, formation, path) }
         let isUndecided = sign != nil && !record.isUnconfirmed
         if !isUndecided { try store.writeMeta(DirectoryRecord.file, record.encoded) }
-        let start = try NodeMarks.Start(
+        let start = try NodeWatermarks.Start(
             in: store,
             recovery,
             isDistrusted: record.doubt == .all,
@@ -139,7 +139,7 @@ struct NodeStorage: Sendable {
         writer = LogWriter(store: store, onFlush: onFlush) { logger.endProcess("the log cannot go on: \($0)") }
         directory = NodeDirectory(record, isUndecided: isUndecided, setup.own.dataDirectory, writer, logger)
         heldLog = HeldLog(hold, setup, writer)
-        marks = NodeMarks(start, directory: path, writer, logger)
+        marks = NodeWatermarks(start, directory: path, writer, logger)
     }
 
     private static func hasHoles(_ recovery: Recovery) -> Bool {

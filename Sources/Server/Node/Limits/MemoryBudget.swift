@@ -14,7 +14,7 @@ struct MemoryBudget {
     /// One group's entries on their way to a follower, which keeps them until its disk has them.
     let inflightBytes: Int
 
-    private static let ownLimit = Int(clamping: MemoryRoom.total())
+    private static let ownLimit = Int(clamping: MemoryHeadroom.total())
 
     init(_ configuration: ClusterConfiguration, memory: Int = MemoryBudget.ownLimit) {
         let (log, partitions) = (configuration.log, configuration.cluster.partitions)

@@ -31,19 +31,19 @@ final class MemoryWatch: Sendable {
             return true
         }
         guard isDue else { return state.withLock { $0.isShort } }
-        let room = MemoryRoom.look()
+        let room = MemoryHeadroom.look()
         let (isShort, hasChanged) = state.withLock { state -> (Bool, Bool) in
             let largest = state.keyspaces.values.max() ?? 0
             let isShort = room.isShort(isStill: state.isShort, largestKeyspace: largest)
             defer { state.isShort = isShort }
-            state.nextLook = now + room.patience
+            state.nextLook = now + room.timeout
             return (isShort, isShort != state.isShort)
         }
         if hasChanged { tell(isShort, room) }
         return isShort
     }
 
-    private func tell(_ isShort: Bool, _ room: MemoryRoom) {
+    private func tell(_ isShort: Bool, _ room: MemoryHeadroom) {
         let megabytes = room.free >> 20
         if isShort {
             events.append(

@@ -17,7 +17,7 @@ final class ClusterMembers: @unchecked Sendable {
         var list: MemberList
         /// The nodes that gossip knew at the last update.
         var seen: [Member] = []
-        var strangers = Strangers()
+        var strangers = SplitBrainDetector()
     }
 
     private let own: NodeID
@@ -160,7 +160,7 @@ final class ClusterMembers: @unchecked Sendable {
             hasSeeds || addresses.listed.contains { $0.id == name }
         }
         known.withLock { [strangers] in $0.strangers = strangers }
-        guard strangers.names != before, let problem = Strangers.problem(strangers.names, own: name(of: own)) else {
+        guard strangers.names != before, let problem = SplitBrainDetector.problem(strangers.names, own: name(of: own)) else {
             return
         }
         events.append(kind: "member", problem)

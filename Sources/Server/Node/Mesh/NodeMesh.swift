@@ -13,7 +13,7 @@ struct NodeMesh: Sendable {
     /// Confined to shard 0's loop.
     let links: Mesh
     let gauges = LinkGauges()
-    private let lobby: Lobby
+    private let bootstrap: Bootstrap
     private let loop: any EventLoop
     private let inboxes: ShardInboxes
 
@@ -26,7 +26,7 @@ struct NodeMesh: Sendable {
     ) async throws -> NodeMesh {
         let (configuration, own) = (setup.configuration, setup.own)
         let search = ClusterSearch(setup, storage, now: MonotonicClock.now())
-        let lobby = Lobby(search: search, storage, name: own.id, setup.logger)
+        let bootstrap = Bootstrap(search: search, storage, name: own.id, setup.logger)
         let links = Mesh(
             shard: shard,
             identity: MeshIdentity(
@@ -47,10 +47,10 @@ struct NodeMesh: Sendable {
                 farewell: .milliseconds(configuration.drain.budget.milliseconds + 5000)
             ),
             logger: setup.logger,
-            admit: { lobby.refusal($0) },
-            dismiss: { lobby.dismissal($0) },
-            witness: lobby,
-            onEvent: { lobby.receive($0) }
+            admit: { bootstrap.refusal($0) },
+            dismiss: { bootstrap.dismissal($0) },
+            witness: bootstrap,
+            onEvent: { bootstrap.receive($0) }
         )
         do {
             _ = try await links.start()
@@ -63,7 +63,7 @@ struct NodeMesh: Sendable {
             )
         }
         links.follow(setup, loop: shard.loop)
-        let mesh = NodeMesh(links: links, lobby: lobby, loop: shard.loop, inboxes: inboxes)
+        let mesh = NodeMesh(links: links, bootstrap: bootstrap, loop: shard.loop, inboxes: inboxes)
         await mesh.introduce(search.introduction)
         if let level = storage.members?.featureLevel {
             // Older programs log a warning when they are asked, so they get time to dial first.
@@ -98,7 +98,7 @@ struct NodeMesh: Sendable {
     }
 
     /// An ordinary start waits for less than this, and is not worth opening the admin port twice.
-    private static let shortWait = ClusterSearch.witnessesPatience + .seconds(1)
+    private static let shortWait = ClusterSearch.witnessTimeout + .seconds(1)
 
     private func search(
         _ setup: NodeSetup,
@@ -109,7 +109,7 @@ struct NodeMesh: Sendable {
         var (told, toldAt, hasLoss) = ("", Instant.zero, false)
         while true {
             let isMoved = storage.signOfRestore != nil && storage.directory.isMoved
-            let (step, search) = try await loop.submit({ [lobby] in lobby.step(isMoved: isMoved) }).get()
+            let (step, search) = try await loop.submit({ [bootstrap] in bootstrap.step(isMoved: isMoved) }).get()
             if let loss = search.loss, !hasLoss {
                 hasLoss = true
                 try await storage.distrust()
@@ -128,11 +128,11 @@ struct NodeMesh: Sendable {
                 if excuse != told || now - toldAt > .seconds(10) {
                     (told, toldAt) = (excuse, now)
                     setup.logger.notice("\(reason)", metadata: ["waiting.for": "\(names.joined(separator: ", "))"])
-                    try await loop.submit { [lobby, links] in lobby.wait(because: excuse, links) }.get()
+                    try await loop.submit { [bootstrap, links] in bootstrap.wait(because: excuse, links) }.get()
                 }
                 if admin == nil, search.introduction.standing == .copy || now - began > NodeMesh.shortWait {
-                    admin = try await NodeAdmin.startWaiting(setup, storage.records) { [lobby, loop] in
-                        (try? await loop.submit { lobby.excuse }.get()) ?? excuse
+                    admin = try await NodeAdmin.startWaiting(setup, storage.records) { [bootstrap, loop] in
+                        (try? await loop.submit { bootstrap.excuse }.get()) ?? excuse
                     }
                 }
             }
@@ -170,8 +170,8 @@ struct NodeMesh: Sendable {
 
     /// Changes what this node says about itself to others.
     func introduce(_ introduction: Introduction) async {
-        _ = try? await loop.submit { [lobby, links] in
-            lobby.introduce(introduction)
+        _ = try? await loop.submit { [bootstrap, links] in
+            bootstrap.introduce(introduction)
             links.introduce(introduction.bits, dialsAll: introduction.isAsking)
         }.get()
     }
@@ -179,7 +179,7 @@ struct NodeMesh: Sendable {
     /// This node belongs to the cluster. Called on shard 0's loop.
     func introduce(_ cluster: ClusterID) {
         let introduction = Introduction(standing: .member, cluster: cluster)
-        lobby.introduce(introduction)
+        bootstrap.introduce(introduction)
         links.introduce(introduction.bits, dialsAll: false)
     }
 
@@ -189,12 +189,12 @@ struct NodeMesh: Sendable {
         let loop = shards.runtimes[0].shard.loop
         let relay = AdminRelay(own: node.name, members: node.members, mesh: links, loop: loop)
         let router = MeshRouter(node, shards, relay)
-        try await loop.submit { [lobby] in lobby.open(router) }.get()
+        try await loop.submit { [bootstrap] in bootstrap.open(router) }.get()
         return relay
     }
 
     /// From now on, only these members are accepted. Called on shard 0's loop.
-    func admit(_ members: MemberList) { lobby.admit(members) }
+    func admit(_ members: MemberList) { bootstrap.admit(members) }
 
     /// Sends the messages of a shard's broker. Called on that shard's loop.
     func send(_ messages: [Envelope], from shard: Int) {

@@ -103,7 +103,7 @@ package enum NodeMetrics {
         ]
     }
 
-    static var roles: [Metric<ConnectionPlaces?>] {
+    static var roles: [Metric<ConnectionCounts?>] {
         [
             Metric("role_connections", .gauge, "WebSockets of clients with each [[role]].", by: "role") {
                 $0?.roleCounts.map { ($0.role, $0.count) } ?? []

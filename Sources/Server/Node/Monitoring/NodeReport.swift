@@ -224,7 +224,7 @@ package struct NodeReport: NodeReporting {
         report.clusterID = node.storage.directory.record.cluster?.description
         report.health = NodeReport.health(
             reports.map(\.broker),
-            strangers: Strangers.problem(node.members.strangers, own: node.name)
+            strangers: SplitBrainDetector.problem(node.members.strangers, own: node.name)
         )
         report.load = NodeReport.load(reports.map(\.broker), configuration)
         report.roomBytes = partitions.sum(\.roomBytes)

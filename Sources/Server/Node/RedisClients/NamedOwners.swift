@@ -7,7 +7,7 @@ import Primitives
 /// with a hole for a broken cluster, and sleeps for longer than a failover takes.
 struct NamedOwners {
     /// After this time without an owner, there is no failover under way, and clients are told so.
-    private static let patience = Interval.seconds(2)
+    private static let timeout = Interval.seconds(2)
 
     private(set) var partitions: [KeyOwnership]
     private var seenAt: [Instant]
@@ -21,7 +21,7 @@ struct NamedOwners {
         for row in rows where row.partition < partitions.count {
             if row.owner != nil {
                 seenAt[row.partition] = now
-            } else if partitions[row.partition].owner != nil, now - seenAt[row.partition] < NamedOwners.patience {
+            } else if partitions[row.partition].owner != nil, now - seenAt[row.partition] < NamedOwners.timeout {
                 continue
             }
             partitions[row.partition] = row

@@ -34,7 +34,7 @@ extension NodeService {
             let gateway = GatewayConfiguration(setup, node: identity, shard: shard.index)
             let hub = Hub(settings: settings, now: MonotonicClock.now())
             // Redis mode has no levels, and stores these things in a way that earlier versions tolerate.
-            hub.hasFeatureLevel4 = true
+            hub.tracksAuthorsAndAttempts = true
             return RedisShard(
                 shard: shard,
                 hub: hub,

@@ -31,9 +31,9 @@ final class RedisSessionPeers: SessionPeers {
 
     func refusal() -> ClientError? { nil }
 
-    func ask(_ call: SessionCall, within patience: Interval) async -> [SessionReport] {
+    func ask(_ call: SessionCall, within timeout: Interval) async -> [SessionReport] {
         guard bridge.configuration.redisPubSubEnabled else { return [] }
-        let end = MonotonicClock.now() + patience
+        let end = MonotonicClock.now() + timeout
         let number = UInt64.random(in: 0 ... .max)
         guard var open = try? await send(call, number) else { return [SessionReport(unreached: "Redis")] }
         // A node that is just connecting to Redis again has clients, but no channel.

@@ -140,7 +140,7 @@ extension BrokerSettings {
         // Gossip takes some hundred milliseconds to find out which feature level all nodes support.
         let agreesOnTime = configuration.gossips && configuration.cluster.highestFeatureLevel >= 2
         meetingTime = .seconds(2)
-        formationPatience = agreesOnTime ? .seconds(1) : .zero
+        formationTimeout = agreesOnTime ? .seconds(1) : .zero
         snapshotEntries = UInt64(configuration.log.snapshotEveryEntries)
         tailBytesPerPartition = memory.tailBytes
         keyPartitions = configuration.keys.partitions
@@ -195,14 +195,14 @@ extension GatewayConfiguration {
         broadcastRoom = configuration.gateway.broadcastRoom
         lifecycleRoom = configuration.lifecycleRoom
         ownRooms = Set([lifecycleRoom].compactMap { $0 } + configuration.mirrors.map { RoomName($0.room) })
-        letterRooms = Set(configuration.webhooks.map { RoomForwarder.letterRoom(of: $0.name) })
+        deadLetterRooms = Set(configuration.webhooks.map { RoomForwarder.letterRoom(of: $0.name) })
         namespaces = configuration.namespaces.map { GatewayNamespace($0, of: configuration) }
         audit = setup.audit.rooms
         denials = setup.audit.denials
         allowsAnonymous = configuration.namespaces.contains { $0.anonymousSubscribe || $0.anonymousPublish }
         deniesByDefault = configuration.auth.deniesByDefault
         tokens = setup.tokens?.keys
-        hasAuthority = !configuration.auth.connectURL.isEmpty
+        hasAuthorizer = !configuration.auth.connectURL.isEmpty
         userHeader = configuration.auth.userHeader.lowercased()
         trustedProxies = configuration.gateway.trustedProxies.compactMap { IPNetwork($0) }
         takesProxyHeaders = configuration.gateway.takesProxyHeaders

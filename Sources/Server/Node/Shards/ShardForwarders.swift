@@ -67,7 +67,7 @@ final class ShardForwarders {
 
     func tick() {
         for (forwarder, _, _) in forwarders {
-            forwarder.tick(isOwner: broker.hub.takesOrders && broker.owns(forwarder.settings.room))
+            forwarder.tick(isOwner: broker.hub.acceptsOperations && broker.owns(forwarder.settings.room))
         }
         let now = MonotonicClock.now()
         guard now >= nextBacklogCheck else { return }
@@ -119,12 +119,12 @@ private final class StreamReceiver: EventReceiver {
             let words = ["MAXLEN", "~", "\(length)", "\(event.timestamp)-\(event.offset)", "event"]
             return (database: 0, arguments: [Array("XADD".utf8), key] + words.map { Array($0.utf8) } + [event.json])
         }
-        var unit = KeyUnit(kind: .commands)
+        var batch = KeyBatch(kind: .commands)
         // If memory is short, a transaction is refused as a whole, and leaves no hole.
-        unit.items = [.transaction(watches: [], commands: commands)]
+        batch.items = [.transaction(watches: [], commands: commands)]
         let partition = KeyShare.partition(ofSlot: HashSlot.slot(of: key), broker.keyPartitions)
         let token = RequestToken(session: session, command: 0)
-        broker.execute(token, keyPartition: partition, unit: unit.encoded(), isReadOnly: false)
+        broker.execute(token, keyPartition: partition, batch: batch.encoded(), isReadOnly: false)
         shard.setNeeds(.step)
     }
 

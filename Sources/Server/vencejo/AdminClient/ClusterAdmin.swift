@@ -33,7 +33,7 @@ struct ClusterAdmin: Sendable {
     private var silent: [(client: AdminClient, reason: String)] = []
 
     /// The timeout of a forwarded command. A node answers it only when the change is on a disk, or agreed on.
-    private static let patience = Interval.seconds(12)
+    private static let commandTimeout = Interval.seconds(12)
 
     /// How long the other admin addresses have after a node has answered through which they can be asked. A firewall
     /// that drops their packets would otherwise cost the whole timeout.
@@ -174,8 +174,8 @@ struct ClusterAdmin: Sendable {
         var reasons: [String] = []
         for door in doors where door.passesOn {
             do {
-                let patience = method == "GET" ? timeout : ClusterAdmin.patience
-                let response = try await ask(door.client, named, patience)
+                let limit = method == "GET" ? timeout : ClusterAdmin.commandTimeout
+                let response = try await ask(door.client, named, limit)
                 if response.node == name { return response }
                 reasons.append(AdminRefusal(json: response.body)?.error ?? "\(door.name) says \(response.status)")
                 // That node has a link but did not answer. Other nodes would wait as long, and a change may have been

@@ -8,7 +8,7 @@ struct BackupReceiver: Sendable {
     /// `POSIX_SPAWN_SETSID`, which Glibc does not export.
     private static let ownSession: Int32 = 0x80
     /// How long a command may take to end when there is no backup for it.
-    private static let patienceMilliseconds = 5000
+    private static let timeoutMilliseconds = 5000
 
     /// The command's standard input.
     let descriptor: Int32
@@ -81,7 +81,7 @@ struct BackupReceiver: Sendable {
 
     /// Returns the status of the shell, or nil if it goes on.
     private func awaitEnd() -> Int32? {
-        for _ in 0..<(BackupReceiver.patienceMilliseconds / 10) {
+        for _ in 0..<(BackupReceiver.timeoutMilliseconds / 10) {
             var status: Int32 = 0
             if waitpid(pid, &status, WNOHANG) != 0 { return status }
             usleep(10_000)

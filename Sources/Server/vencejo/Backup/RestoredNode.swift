@@ -12,7 +12,7 @@ import SystemOpenSSL
 /// free loopback ports.
 struct RestoredNode: Sendable {
     static let name = "restored"
-    private static let patience = Interval.seconds(600)
+    private static let timeout = Interval.seconds(600)
 
     let configuration: ClusterConfiguration
     /// How long it took until the node was ready.
@@ -77,7 +77,7 @@ struct RestoredNode: Sendable {
         async throws
     {
         let client = AdminClient(host: "127.0.0.1", port: configuration.nodes[0].adminPort)
-        let end = MonotonicClock.now() + patience
+        let end = MonotonicClock.now() + timeout
         while let reason = await client.unreadiness() {
             if let reason = ending.value { throw BackupFailure("the restored node has ended: \(reason)") }
             guard MonotonicClock.now() < end else {

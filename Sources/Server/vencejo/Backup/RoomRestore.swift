@@ -224,7 +224,7 @@ struct RoomRestore: Sendable {
                 size: \.body.count,
                 as: { [room] batch in
                     let now = WallClock.now()
-                    return .order(
+                    return .operation(
                         batch.map { .schedule(room, $0, delay: 1 + salt % (1 + (max($0.due, now) - now) / 16)) }
                     )
                 },

@@ -21,7 +21,7 @@ struct RoomRefusal: Error, CustomStringConvertible { let description: String }
 struct AdminRooms: RoomTarget {
     private let clients: [AdminClient]
     /// For so long, a call is repeated that no node can carry out at the moment.
-    private var patience = Interval.seconds(60)
+    private var retryTimeout = Interval.seconds(60)
 
     init(_ clients: [AdminClient]) { self.clients = clients }
 
@@ -32,7 +32,7 @@ struct AdminRooms: RoomTarget {
         var usable: [AdminClient] = []
         for door in cluster.doors where door.report.clusterID == cluster.doors[0].report.clusterID {
             var probe = AdminRooms([door.client])
-            probe.patience = .seconds(usable.isEmpty ? 10 : 0)
+            probe.retryTimeout = .seconds(usable.isEmpty ? 10 : 0)
             do {
                 _ = try await probe.call(.publish([]))
                 usable.append(door.client)
@@ -48,7 +48,7 @@ struct AdminRooms: RoomTarget {
     func carried(_ message: MessageBody) -> MessageBody? { message }
 
     func call(_ call: RestoreCall) async throws -> RestoreAnswer {
-        let (body, deadline) = (call.encoded(), MonotonicClock.now() + patience)
+        let (body, deadline) = (call.encoded(), MonotonicClock.now() + retryTimeout)
         var reason = ""
         repeat {
             for client in clients {
@@ -78,7 +78,7 @@ struct AdminRooms: RoomTarget {
 struct ClientRooms: RoomTarget {
     static let advice = "this needs an admin port, and admin.password"
     /// For so long, a request is repeated that meets a rate limit or finds no majority.
-    private static let patience = Interval.seconds(60)
+    private static let retryTimeout = Interval.seconds(60)
 
     /// A failure only counts when a room needs the connection: keyed rooms use the HTTP API.
     private let connection: Task<VencejoClient, any Error>
@@ -119,7 +119,7 @@ struct ClientRooms: RoomTarget {
                 Output.error("vencejo: warning: \(room) cannot be read (\(refusal)), so it may get messages twice")
             }
         case .scheduled: break
-        case .order: throw RoomRefusal(description: "it has scheduled messages: \(ClientRooms.advice)")
+        case .operation: throw RoomRefusal(description: "it has scheduled messages: \(ClientRooms.advice)")
         case .publish(let commands):
             for command in commands {
                 let message = try MessageBody(decoding: command.body)
@@ -144,7 +144,7 @@ struct ClientRooms: RoomTarget {
         guard let name = String(validating: room.bytes, as: UTF8.self) else {
             throw RoomRefusal(description: "its name is no text: \(ClientRooms.advice)")
         }
-        let deadline = MonotonicClock.now() + ClientRooms.patience
+        let deadline = MonotonicClock.now() + ClientRooms.retryTimeout
         while true {
             do {
                 return try await request(name)

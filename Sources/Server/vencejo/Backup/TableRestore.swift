@@ -11,7 +11,7 @@ struct TableRestore: Sendable {
     /// Well below the 1,000 commands of a batch.
     private static let together = 500
     /// For so long, commands are repeated that all meet a rate limit or find no majority.
-    private static let patience = Interval.seconds(30)
+    private static let retryTimeout = Interval.seconds(30)
 
     let target: ClusterConfiguration
     /// Keys that are there are overwritten.
@@ -70,7 +70,7 @@ struct TableRestore: Sendable {
                 case nil: outcome.copied += 1
                 case let error? where error.temporary != true: outcome.noteFailure(error.message)
                 case let error?:
-                    guard MonotonicClock.now() - progress < TableRestore.patience else {
+                    guard MonotonicClock.now() - progress < TableRestore.retryTimeout else {
                         throw BackupFailure(error.message)
                     }
                     again.append(command)

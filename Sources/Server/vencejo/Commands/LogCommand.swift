@@ -95,7 +95,7 @@ struct LogCommand: AsyncParsableCommand {
         }
 
         func run() async throws {
-            var logs: [LogMarks] = []
+            var logs: [LogFingerprints] = []
             for directory in directories {
                 let names = try? PosixDisk().list(directory)
                 guard let names, names.contains("wal"), names.contains("meta") else {
@@ -103,7 +103,7 @@ struct LogCommand: AsyncParsableCommand {
                     throw ExitCode(2)
                 }
                 do throws(StorageError) {
-                    logs.append(try LogMarks.read(disk: PosixDisk(), directory: directory))
+                    logs.append(try LogFingerprints.read(disk: PosixDisk(), directory: directory))
                 } catch {
                     Output.error("vencejo: \(directory): \(error)")
                     throw ExitCode(2)

@@ -20,7 +20,7 @@ final class ImportRun {
         /// The largest argument of a command. 4 MiB is what nodes accept by default.
         var limit = (4 << 20) - 1024
         /// How many seconds a source or a node that is away is waited for.
-        var patience = 60.0
+        var timeout = 60.0
     }
 
     private enum Phase {
@@ -46,7 +46,7 @@ final class ImportRun {
     private var lanes: [ImportSocket] = []
     private var follower: ImportSocket?
     private var phase = Phase.beginning
-    private var mark: ImportMark
+    private var mark: ImportProgress
     /// True if the nodes have keys that the next snapshot may not have.
     private var mustClear = false
     /// True if keys are there that this import has written.
@@ -79,7 +79,7 @@ final class ImportRun {
         self.stop = stop
         self.report = report
         target = try ImportTarget(settings.endpoints)
-        mark = ImportMark(source: settings.source.name)
+        mark = ImportProgress(source: settings.source.name)
         let found = try target.mark()
         let count = try target.countKeys()
         if let found, found.source == mark.source {
@@ -250,7 +250,7 @@ final class ImportRun {
         // The next file of an AOF.
         if phase == .following, !settings.source.isServer { return }
         if phase == .loading { try finishLanes() }
-        mark = ImportMark(source: settings.source.name)
+        mark = ImportProgress(source: settings.source.name)
         mark.holdsExpiries = settings.source.hasCommands
         if mustClear { try clearTarget() }
         try target.write(mark)
@@ -410,7 +410,7 @@ final class ImportRun {
         if let reason { report.note("the source is away: \(reason)") }
         let isFollowing = phase == .following && reason != nil
         let position = isFollowing ? reader.position : phase == .beginning && reason != nil ? mark.position : nil
-        let end = ImportClock.now + settings.patience
+        let end = ImportClock.now + settings.timeout
         while ImportClock.now < end, stop.count == 0 {
             do throws(ImportFailure) {
                 (source, reader) = try settings.source.open(from: position, limit: settings.limit)
@@ -458,7 +458,7 @@ final class ImportRun {
     /// Finds a node that answers, and how far it is.
     private func findTarget(_ reason: String?) throws(ImportFailure) {
         if let reason { report.note("a node is away: \(reason)") }
-        let end = ImportClock.now + settings.patience
+        let end = ImportClock.now + settings.timeout
         while true {
             do throws(ImportFailure) {
                 try target.reconnect()

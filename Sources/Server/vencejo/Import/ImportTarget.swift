@@ -56,17 +56,17 @@ final class ImportTarget {
         return databases.reduce(-own) { $0 + $1.keys }
     }
 
-    func mark() throws(ImportFailure) -> ImportMark? {
-        try ask([["SELECT", "0"].map { Array($0.utf8) }, [Array("GET".utf8), ImportMark.key]])[1].text
-            .flatMap { ImportMark($0) }
+    func mark() throws(ImportFailure) -> ImportProgress? {
+        try ask([["SELECT", "0"].map { Array($0.utf8) }, [Array("GET".utf8), ImportProgress.key]])[1].text
+            .flatMap { ImportProgress($0) }
     }
 
-    func write(_ mark: ImportMark) throws(ImportFailure) {
+    func write(_ mark: ImportProgress) throws(ImportFailure) {
         _ = try ask([["SELECT", "0"].map { Array($0.utf8) }, mark.command])
     }
 
     func removeMark() throws(ImportFailure) {
-        _ = try ask([["SELECT", "0"].map { Array($0.utf8) }, [Array("DEL".utf8), ImportMark.key]])
+        _ = try ask([["SELECT", "0"].map { Array($0.utf8) }, [Array("DEL".utf8), ImportProgress.key]])
     }
 
     // MARK: Expiries

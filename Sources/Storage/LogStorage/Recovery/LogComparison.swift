@@ -2,7 +2,7 @@ import LogFormat
 import Primitives
 
 /// A fingerprint of every log entry in a data directory, by group.
-package struct LogMarks: Sendable {
+package struct LogFingerprints: Sendable {
     /// Identifies an entry, and is small enough to keep one for each entry of a log.
     package struct Mark: Equatable, Sendable {
         package var term: Term
@@ -24,13 +24,13 @@ package struct LogMarks: Sendable {
     package private(set) var groups: [Group] = []
 
     /// Reads everything in `directory`, which no other process may have open. Fails if anything is damaged.
-    package static func read<D: Disk>(disk: D, directory root: String) throws(StorageError) -> LogMarks {
+    package static func read<D: Disk>(disk: D, directory root: String) throws(StorageError) -> LogFingerprints {
         do throws(DiskError) { try disk.lock(directory: root) } catch { throw StorageError(error) }
         defer { disk.unlock(directory: root) }
         let directory = DataDirectory(root: root)
         var recoverer = Recoverer(disk, directory, LogSettings())
         if let damage = try recoverer.run().report.damages.first { throw StorageError.corrupt(damage) }
-        var marks = LogMarks()
+        var marks = LogFingerprints()
         for log in recoverer.state.groups.sorted(by: { $0.group < $1.group }) where !log.isDiscarded {
             var found = Group(group: log.group, first: log.first, commit: log.hardState.commit, marks: [])
             for segment in log.segments {
@@ -56,7 +56,7 @@ package struct LogMarks: Sendable {
     }
 }
 
-extension LogMarks.Mark {
+extension LogFingerprints.Mark {
     init(_ entry: Entry) {
         self.init(term: entry.term, kind: entry.kind, checksum: CRC32C.checksum(entry.data))
     }
@@ -86,8 +86,8 @@ package struct LogComparison: Sendable {
     package var isEqual: Bool { !differences.contains(where: \.isCommitted) }
 
     /// Compares each log with the next one that contains the same group.
-    package init(_ logs: [LogMarks]) {
-        var last: [GroupID: (place: Int, log: LogMarks.Group)] = [:]
+    package init(_ logs: [LogFingerprints]) {
+        var last: [GroupID: (place: Int, log: LogFingerprints.Group)] = [:]
         for (place, log) in logs.enumerated() {
             for group in log.groups {
                 if let other = last[group.group] {
@@ -100,7 +100,7 @@ package struct LogComparison: Sendable {
         }
     }
 
-    private mutating func compare(_ a: LogMarks.Group, _ b: LogMarks.Group, places: [Int]) {
+    private mutating func compare(_ a: LogFingerprints.Group, _ b: LogFingerprints.Group, places: [Int]) {
         pairs += 1
         let from = max(a.first, b.first)
         let end = min(a.last, b.last)

@@ -28,7 +28,7 @@ extension ClientEdge {
     func refusal(of action: Action, in room: RoomName, by identity: Identity) -> ClientError? {
         let rules = namespaces[namespaces.row(of: room)]
         // Dead letters come from a room with other rules, so no namespace opens them.
-        let isLetters = configuration.letterRooms.contains(room)
+        let isLetters = configuration.deadLetterRooms.contains(room)
         guard let reason = Access.decide(identity, action, room, under: isLetters ? .tokensOnly : rules.access) else {
             return nil
         }
@@ -108,6 +108,6 @@ extension ClientEdge {
     func isKeyed(_ room: RoomName) -> Bool { isOwn(room) || namespaces[namespaces.row(of: room)].isKeyed }
 
     private func isOwn(_ room: RoomName) -> Bool {
-        configuration.ownRooms.contains(room) || configuration.letterRooms.contains(room)
+        configuration.ownRooms.contains(room) || configuration.deadLetterRooms.contains(room)
     }
 }

@@ -71,7 +71,7 @@ extension ClientEdge {
 
     /// Asks somebody outside who a client is. `done` is called once, later.
     func ask(
-        _ authority: any ClientAuthority,
+        _ authority: any ClientAuthorizer,
         _ client: UnknownClient,
         _ done: @escaping (Result<TokenClaims, ConnectRefusal>) -> Void
     ) {
@@ -118,7 +118,7 @@ extension TokenRefusal {
         switch remedy {
         case .nothing: nil
         case .newToken: .tokenExpired
-        case .patience: ClientError(code: 100, message: "try again: \(text)", isTemporary: true)
+        case .timeout: ClientError(code: 100, message: "try again: \(text)", isTemporary: true)
         }
     }
 
@@ -135,7 +135,7 @@ extension TokenRefusal {
         switch remedy {
         case .nothing: Disconnect(code: Disconnect.invalidToken.code, reason: "invalid token: \(text)")
         case .newToken: .expired
-        case .patience: Disconnect(code: Disconnect.serverError.code, reason: text)
+        case .timeout: Disconnect(code: Disconnect.serverError.code, reason: text)
         }
     }
 }

@@ -11,7 +11,7 @@ extension CentrifugoSession {
             authenticate(try edge.claims(of: token, of: identity.user))
         } catch {
             // The SDK tries again before the old token has ended for good.
-            return error.remedy == .patience ? reply(id, error.connectError) : close(error.disconnect)
+            return error.remedy == .timeout ? reply(id, error.connectError) : close(error.disconnect)
         }
         // It may have other roles. The client is there already, so it may stay where they are full.
         _ = connection.takePlace(of: identity)

@@ -226,7 +226,7 @@ final class CentrifugoSession: ClientSession {
             switch error.remedy {
             case .nothing: close(error.disconnect)
             case .newToken: break
-            case .patience: edge.note(.credentials, error.text, client: name)
+            case .timeout: edge.note(.credentials, error.text, client: name)
             }
             return
         }
@@ -263,7 +263,7 @@ final class CentrifugoSession: ClientSession {
         hold()
         for (row, room) in connecting.rooms.enumerated() {
             var options = room.known.map { SubscribeOptions($0) } ?? SubscribeOptions()
-            options.patience = .endless
+            options.timeout = .endless
             join(room.name, room.known, options, for: CentrifugoSession.connectMark | UInt64(row), isServerSide: true)
         }
         edge.arm(connection, at: connecting.deadline)
@@ -426,7 +426,7 @@ final class CentrifugoSession: ClientSession {
         }
         if request.map.kind == .keys, readTable(id, request) { return }
         var options = SubscribeOptions(request)
-        options.patience = .brief
+        options.timeout = .brief
         var stay = Membership.Stay.none
         if let row = memberships.firstIndex(where: { $0.name == name }) {
             guard memberships[row].isServerSide else { return reply(id, .alreadySubscribed) }
@@ -574,7 +574,7 @@ final class CentrifugoSession: ClientSession {
             // Clients do not renew server-side subscriptions. Without a position, the server can do it.
             if case .connected = state, membership.room >= 0, edge.rooms[membership.room]?.isStored == false {
                 var options = SubscribeOptions()
-                options.patience = .endless
+                options.timeout = .endless
                 var renewed = membership
                 (renewed.pending, renewed.room, renewed.isPromised) = (CentrifugoSession.connectMark, -1, false)
                 return join(renewed, options)
@@ -599,7 +599,7 @@ final class CentrifugoSession: ClientSession {
         guard !memberships.contains(where: { $0.name == given.name }) else { return true }
         if !given.details.info.isEmpty { hasRoomInfo = true }
         var options = SubscribeOptions(subscription.request)
-        options.patience = .endless
+        options.timeout = .endless
         join(given, options)
         return true
     }

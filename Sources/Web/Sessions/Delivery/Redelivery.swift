@@ -57,25 +57,25 @@ struct Redelivery {
     func attempt(at offset: UInt64) -> UInt64 { offset == settled + 1 && attempts > 1 ? UInt64(attempts) : 0 }
 
     /// Doubles with each attempt, so that a consumer whose database is down is not asked all the time.
-    private var patience: Interval { rules.timeout * min(1 << UInt64(min(attempts - 1, 8)), Redelivery.longestFactor) }
+    private var backoff: Interval { rules.timeout * min(1 << UInt64(min(attempts - 1, 8)), Redelivery.longestFactor) }
 
     /// - Parameter isStale: the first of these messages has expired. It is not sent, so nobody will acknowledge it.
     mutating func hand(upTo offset: UInt64, at now: Instant, isStale: Bool = false) {
-        if handed <= settled, offset > settled { due = isStale ? now : now + patience }
+        if handed <= settled, offset > settled { due = isStale ? now : now + backoff }
         handed = max(handed, offset)
     }
 
     mutating func settle(upTo offset: UInt64, at now: Instant) {
         guard offset > settled else { return }
         (settled, attempts, complaint, request, hasDisconnected) = (offset, 1, nil, nil, false)
-        due = handed > settled ? now + patience : .distantFuture
+        due = handed > settled ? now + backoff : .distantFuture
     }
 
     /// The consumer says that the first open message has failed. It comes again after a tenth of the time.
     mutating func refuse(because reason: [UInt8], at now: Instant) {
         guard request == nil else { return }
         complaint = reason
-        due = min(due, now + Interval(nanoseconds: patience.nanoseconds / 10))
+        due = min(due, now + Interval(nanoseconds: backoff.nanoseconds / 10))
     }
 
     mutating func ask(_ number: UInt64) { (request, due) = (number, .distantFuture) }
@@ -85,6 +85,6 @@ struct Redelivery {
 
     mutating func repeated(at now: Instant) {
         attempts += 1
-        (request, complaint, due) = (nil, nil, now + patience)
+        (request, complaint, due) = (nil, nil, now + backoff)
     }
 }

@@ -138,7 +138,7 @@ package final class RoomForwarder {
     private func start() {
         guard let opened = edge.broker.openSession() else { return }
         session = opened
-        let options = SubscribeOptions(fromBeginning: true, ackWindow: 1024, consumer: consumer, patience: .endless)
+        let options = SubscribeOptions(fromBeginning: true, ackWindow: 1024, consumer: consumer, timeout: .endless)
         var holding = options
         holding.backlogLimit = settings.backlogLimit
         edge.broker.subscribe(token(.room, opened), room: settings.room, options: holding)

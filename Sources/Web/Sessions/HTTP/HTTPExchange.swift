@@ -488,7 +488,7 @@ final class HTTPExchange {
         do throws(TokenRefusal) {
             if claims == nil, farewell == nil { claims = try self.claims(of: token, mayFollow: !isPlain) }
         } catch {
-            if error.remedy == .patience { return refuse(.serviceUnavailable, error.text, as: .credentials) }
+            if error.remedy == .timeout { return refuse(.serviceUnavailable, error.text, as: .credentials) }
             return refuseToken(error.text)
         }
         if farewell == nil, configuration.quota != nil || configuration.clusterQuota != nil {
@@ -542,7 +542,7 @@ final class HTTPExchange {
     }
 
     /// Asks the edge's authority who the client of `/ws` is, and accepts or refuses the WebSocket afterwards.
-    private func ask(_ authority: any ClientAuthority, _ head: HTTPRequestHead) {
+    private func ask(_ authority: any ClientAuthorizer, _ head: HTTPRequestHead) {
         phase = .answering
         edge.ask(authority, UnknownClient(id: edge.makeClientID(), head: head)) { [weak self] answer in
             guard let self, !isOver else { return }

@@ -153,8 +153,8 @@ final class PlainSession: ClientSession {
             return
         }
         // The client can repeat a join that it has sent as a message, but not one that belongs to the connection.
-        let patience: SubscribeOptions.Patience = number > Number.named ? .brief : .endless
-        var options = SubscribeOptions(patience: patience)
+        let timeout: SubscribeOptions.Timeout = number > Number.named ? .brief : .endless
+        var options = SubscribeOptions(timeout: timeout)
         options.takesOver = takesOver
         var membership = membership(name, for: number, isServerSide: isServerSide)
         membership.stay = stay
@@ -190,14 +190,14 @@ final class PlainSession: ClientSession {
         }
         var renewed = membership
         (renewed.pending, renewed.room) = (Number.given, -1)
-        join(renewed, SubscribeOptions(patience: .endless))
+        join(renewed, SubscribeOptions(timeout: .endless))
     }
 
     override func receive(_ subscription: ServerSubscription) -> Bool {
         let given = membership(by: subscription, for: Number.named)
         guard !memberships.contains(where: { $0.name == given.name }) else { return true }
         var options = SubscribeOptions(subscription.request)
-        options.patience = .endless
+        options.timeout = .endless
         join(given, options)
         return true
     }

@@ -189,7 +189,7 @@ struct ServerCalls {
         case .historyRemove(let channel):
             guard identity.isBackend else { return refuseWithoutKey(identity) }
             edge.audit(.publish, RoomName(channel), by: identity)
-            edge.broker.order(token, .clear(RoomName(channel)))
+            edge.broker.perform(token, .clear(RoomName(channel)))
         case .scheduled(let channel, let cursor, let limit):
             // Whoever may only read the room must not see its messages before their time.
             if let refusal = edge.refusal(of: .publish, in: RoomName(channel), by: identity)
@@ -201,13 +201,13 @@ struct ServerCalls {
             edge.broker.scheduled(token, room: RoomName(channel), after: place, limit: limit)
         case .unschedule(let channel, let id):
             if let refusal = edge.refusal(of: .publish, in: RoomName(channel), by: identity) { return Failure(refusal) }
-            edge.broker.order(token, .cancel(RoomName(channel), id: Array(id)))
+            edge.broker.perform(token, .cancel(RoomName(channel), id: Array(id)))
         case .sessions(let call): return ask(everyNode: call, by: identity, token)
         case .table(let call): return ask(call, by: identity, token)
         case .webhookRetry(let name):
             guard identity.isBackend else { return refuseWithoutKey(identity) }
             let room = RoomForwarder.letterRoom(of: name)
-            guard edge.configuration.letterRooms.contains(room) else {
+            guard edge.configuration.deadLetterRooms.contains(room) else {
                 return Failure(ClientError(code: 102, message: "no [[webhook]] has this name"))
             }
             edge.broker.publish(
@@ -260,7 +260,7 @@ struct ServerCalls {
                 return Failure(.permissionDenied)
             }
             edge.audit(.publish, room, by: identity)
-            edge.broker.order(token, .clearTable(room))
+            edge.broker.perform(token, .clearTable(room))
             return nil
         case .read(let key, let limit): query = TableQuery(room: room, after: key, limit: limit)
         case .readKey(let key): query = TableQuery(room: room, only: key)
@@ -283,7 +283,7 @@ struct ServerCalls {
         let rules = edge.namespaces.table(edge.namespaces.row(of: room)) ?? TableRules()
         // Otherwise, anybody could set the keys of others here.
         guard identity.isBackend || rules.clientKey == .any else { return refuseWithoutKey(identity) }
-        let discardsLetter = identity.isBackend && request.isRemoval && edge.configuration.letterRooms.contains(room)
+        let discardsLetter = identity.isBackend && request.isRemoval && edge.configuration.deadLetterRooms.contains(room)
         if !discardsLetter,
             let refusal = edge.publishRefusal(
                 of: room,
@@ -321,7 +321,7 @@ struct ServerCalls {
                 body: Array(request.encodedBody())
             )
             message.author = edge.author(identity, of: request)
-            edge.broker.order(token, .schedule(room, message, delay: schedule.delay))
+            edge.broker.perform(token, .schedule(room, message, delay: schedule.delay))
             return nil
         }
         edge.broker.publish(

@@ -138,10 +138,10 @@ import Testing
         let node = victim % 3 + 1
         let session = try #require(cluster.broker(node).hub.openSession())
         func run(_ commands: String...) {
-            var unit = KeyUnit(kind: .commands)
-            unit.items = commands.map { .command(database: 0, arguments: $0.utf8.split(separator: 32).map(Array.init)) }
+            var batch = KeyBatch(kind: .commands)
+            batch.items = commands.map { .command(database: 0, arguments: $0.utf8.split(separator: 32).map(Array.init)) }
             let token = RequestToken(session: session, command: 1)
-            cluster.broker(node).execute(token, keyPartition: 0, unit: unit.encoded(), isReadOnly: false)
+            cluster.broker(node).execute(token, keyPartition: 0, batch: batch.encoded(), isReadOnly: false)
         }
         func changes() throws -> [String] {
             try history(cluster, at: node).map { String(decoding: ($0.key ?? []) + [32] + $0.payload, as: UTF8.self) }

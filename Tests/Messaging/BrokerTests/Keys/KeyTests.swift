@@ -97,21 +97,21 @@ struct KeyTests {
 
     @Test("a node that has the keys alone answers reads at once, and no other does")
     func readsAtOnce() throws {
-        let unit = KeyTests.unit
+        let batch = KeyTests.batch
         let single = try MiniCluster(nodes: 1, partitions: 4) { $0.keyPartitions = 1 }
-        #expect(single.broker(1).read(keyPartition: 0, unit: unit("GET key")) == nil, "it does not lead yet")
+        #expect(single.broker(1).read(keyPartition: 0, batch: batch("GET key")) == nil, "it does not lead yet")
         single.run(milliseconds: 3000)
         MiniClient(single, on: 1).execute("SET key value")
         single.settle()
         #expect(
-            single.broker(1).read(keyPartition: 0, unit: unit("GET key")) == .replied(Array("$5\r\nvalue\r\n".utf8))
+            single.broker(1).read(keyPartition: 0, batch: batch("GET key")) == .replied(Array("$5\r\nvalue\r\n".utf8))
         )
-        #expect(single.broker(1).read(keyPartition: 1, unit: unit("GET key")) == nil, "there is no such partition")
+        #expect(single.broker(1).read(keyPartition: 1, batch: batch("GET key")) == nil, "there is no such partition")
 
         // An owner that others may have deposed asks them first.
         let (cluster, _) = try KeyTests.start()
         #expect(cluster.keyOwner() != nil)
-        for number in 1...3 { #expect(cluster.broker(number).read(keyPartition: 0, unit: unit("GET key")) == nil) }
+        for number in 1...3 { #expect(cluster.broker(number).read(keyPartition: 0, batch: batch("GET key")) == nil) }
     }
 
     @Test("a node that has the keys alone writes a command within the call if nothing else is under way")
@@ -119,7 +119,7 @@ struct KeyTests {
         let single = try MiniCluster(nodes: 1, partitions: 4) { $0.keyPartitions = 1 }
         let broker = single.broker(1)
         let log = single.writeDirectly()
-        #expect(broker.write(keyPartition: 0, unit: KeyTests.unit("INCR key")) == nil, "it does not lead yet")
+        #expect(broker.write(keyPartition: 0, batch: KeyTests.batch("INCR key")) == nil, "it does not lead yet")
         single.run(milliseconds: 3000)
         let client = MiniClient(single, on: 1)
         let restarts = broker.counters.streamsRestarted
@@ -131,20 +131,20 @@ struct KeyTests {
         // In turn with commands that take the usual way.
         for _ in 0..<3 {
             for _ in 0..<2 {
-                let outcome = broker.write(keyPartition: 0, unit: KeyTests.unit("INCR key"))
+                let outcome = broker.write(keyPartition: 0, batch: KeyTests.batch("INCR key"))
                 #expect(outcome == .replied(Array(next().utf8)) && !broker.hasWork)
             }
             let command = client.execute("INCR key")
-            #expect(broker.write(keyPartition: 0, unit: KeyTests.unit("INCR key")) == nil, "a command is under way")
+            #expect(broker.write(keyPartition: 0, batch: KeyTests.batch("INCR key")) == nil, "a command is under way")
             single.settle()
             MiniClient.deliver(single, [client])
             #expect(client.reply(command) == next())
         }
         // What the log does not take has no effect.
         log.isBroken = true
-        #expect(broker.write(keyPartition: 0, unit: KeyTests.unit("INCR key")) == nil)
+        #expect(broker.write(keyPartition: 0, batch: KeyTests.batch("INCR key")) == nil)
         log.isBroken = false
-        #expect(broker.write(keyPartition: 0, unit: KeyTests.unit("INCR key")) == .replied(Array(next().utf8)))
+        #expect(broker.write(keyPartition: 0, batch: KeyTests.batch("INCR key")) == .replied(Array(next().utf8)))
         #expect(broker.counters.streamsRestarted == restarts)
         // The next life of the node reads the same from its disk.
         let disk = single.disk(1)
@@ -153,7 +153,7 @@ struct KeyTests {
         single.run(milliseconds: 3000)
         let value = "$\(String(expected).count)\r\n\(expected)\r\n"
         #expect(
-            single.broker(1).read(keyPartition: 0, unit: KeyTests.unit("GET key")) == .replied(Array(value.utf8))
+            single.broker(1).read(keyPartition: 0, batch: KeyTests.batch("GET key")) == .replied(Array(value.utf8))
         )
     }
 
@@ -162,13 +162,13 @@ struct KeyTests {
         let (cluster, _) = try KeyTests.start()
         let owner = try #require(cluster.keyOwner())
         _ = cluster.writeDirectly(owner)
-        #expect(cluster.broker(owner).write(keyPartition: 0, unit: KeyTests.unit("INCR key")) == nil)
+        #expect(cluster.broker(owner).write(keyPartition: 0, batch: KeyTests.batch("INCR key")) == nil)
     }
 
-    static func unit(_ line: String) -> [UInt8] {
-        var unit = KeyUnit(kind: .commands)
-        unit.items = [.command(database: 0, arguments: line.split(separator: " ").map { Array($0.utf8) })]
-        return unit.encoded()
+    static func batch(_ line: String) -> [UInt8] {
+        var batch = KeyBatch(kind: .commands)
+        batch.items = [.command(database: 0, arguments: line.split(separator: " ").map { Array($0.utf8) })]
+        return batch.encoded()
     }
 
     @Test("what no frame has room for is refused, and nothing waits behind it")
@@ -182,7 +182,7 @@ struct KeyTests {
             MiniClient.deliver(cluster, clients)
             return asked.map { $0.0.reply($0.1) }
         }
-        let long = String(repeating: "x", count: KeyUnit.byteLimit)
+        let long = String(repeating: "x", count: KeyBatch.byteLimit)
         #expect(replies("SET key \(long)") == ["tooLong", "tooLong"])
         #expect(replies("APPEND key x") == [":1\r\n", ":2\r\n"], "in either order of the two nodes")
         // Replies of several clients at once are more than a frame holds, too.
@@ -218,10 +218,10 @@ struct KeyTests {
         // A program of level 2 would take a fourth ticket for the request to forget the replies.
         var mostTickets = 0
         cluster.isLost = { _, _, message in
-            if case .keyRead(let read) = message, read.unit.first == KeyUnit.Kind.part.rawValue {
+            if case .keyRead(let read) = message, read.batch.first == KeyBatch.Kind.part.rawValue {
                 mostTickets = max(
                     mostTickets,
-                    read.unit.withUnsafeBytes { try? KeyUnit(decoding: $0) }?.tickets.count ?? 0
+                    read.batch.withUnsafeBytes { try? KeyBatch(decoding: $0) }?.tickets.count ?? 0
                 )
             }
             return false

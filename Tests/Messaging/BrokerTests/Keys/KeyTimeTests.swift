@@ -28,7 +28,7 @@ struct KeyTimeTests {
         scene.send(line.hasPrefix("HGET") ? "HPEXPIRE hash 60000 FIELDS 1 field" : "PEXPIRE key 60000")
         scene.cluster.run(milliseconds: 60)
         #expect(scene.ask("LLEN list", isReadOnly: true) == ":1\r\n", "other keys do not wait")
-        #expect(scene.cluster.broker(scene.owner).read(keyPartition: 0, unit: KeyTests.unit(line)) == nil)
+        #expect(scene.cluster.broker(scene.owner).read(keyPartition: 0, batch: KeyTests.batch(line)) == nil)
         let reads = (1...3).map { scene.send(line, at: $0, isReadOnly: true) }
         scene.cluster.heal()
         scene.cluster.run(milliseconds: 1000)

@@ -55,7 +55,7 @@ final class KeyScene {
     }
 
     /// True if the first owner answers a read within the call.
-    var readsAtOnce: Bool { cluster.broker(owner).read(keyPartition: 0, unit: KeyTests.unit("GET key")) != nil }
+    var readsAtOnce: Bool { cluster.broker(owner).read(keyPartition: 0, batch: KeyTests.batch("GET key")) != nil }
 
     var hasNewOwner: Bool { followers.contains { cluster.broker($0).raftNode(group)?.role == .leader } }
 
@@ -169,6 +169,6 @@ struct LeaseTests {
         scene.cluster.pause(scene.owner)
         scene.cluster.run(milliseconds: 100)
         #expect(scene.ask("SET key new", at: scene.followers[0]) == "+OK\r\n")
-        #expect(owner.read(keyPartition: 0, unit: KeyTests.unit("GET key")) == nil)
+        #expect(owner.read(keyPartition: 0, batch: KeyTests.batch("GET key")) == nil)
     }
 }

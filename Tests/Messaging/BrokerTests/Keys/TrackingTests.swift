@@ -144,31 +144,31 @@ struct TrackingTests {
     }
 
     @Test("The author of an entry is known if the entry has one unit, and nothing behind it that changes keys")
-    func onlyUnit() {
+    func onlyBatch() {
         enum Part {
-            case unit(UInt64)
+            case batch(UInt64)
             case uses
             case housekeeping
             case expire
         }
         func sequence(_ parts: Part...) -> UInt64? {
-            var batch = KeyBatchWriter(timestamp: 1, chance: 2)
+            var writer = KeyEntryWriter(timestamp: 1, chance: 2)
             for part in parts {
                 switch part {
-                case .unit(let number):
-                    batch.unit(relay: RelayID(rawValue: 5), sequence: number, acknowledgedBelow: 1, [1, 2, 3])
-                case .uses: batch.uses([(database: 0, key: Array("k".utf8)), (database: 3, key: [])])
-                case .housekeeping: batch.housekeeping()
-                case .expire: batch.expire()
+                case .batch(let number):
+                    writer.batch(relay: RelayID(rawValue: 5), sequence: number, acknowledgedBelow: 1, [1, 2, 3])
+                case .uses: writer.uses([(database: 0, key: Array("k".utf8)), (database: 3, key: [])])
+                case .housekeeping: writer.housekeeping()
+                case .expire: writer.expire()
                 }
             }
-            return KeyBatchWriter.onlyUnit(of: batch.bytes)?.sequence
+            return KeyEntryWriter.onlyBatch(of: writer.bytes)?.sequence
         }
-        #expect(sequence(.unit(300)) == 300)
-        #expect(sequence(.uses, .housekeeping, .unit(7)) == 7)
-        #expect(sequence(.unit(1), .unit(2)) == nil)
-        #expect(sequence(.expire, .unit(7)) == 7)
-        #expect(sequence(.unit(1), .expire) == nil)
+        #expect(sequence(.batch(300)) == 300)
+        #expect(sequence(.uses, .housekeeping, .batch(7)) == 7)
+        #expect(sequence(.batch(1), .batch(2)) == nil)
+        #expect(sequence(.expire, .batch(7)) == 7)
+        #expect(sequence(.batch(1), .expire) == nil)
         #expect(sequence(.expire) == nil)
         #expect(sequence() == nil)
     }

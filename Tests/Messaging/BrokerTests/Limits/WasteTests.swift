@@ -22,7 +22,7 @@ import Testing
             case .suppressed: scene.set("key", in: "table", bytes: 10_000, TableTerms([.absent(Array("key".utf8))]))
             case .duplicate: scene.client.publish("room", String(repeating: "x", count: 10_000), key: "once")
             }
-            if waste == .cancelled { scene.client.order(.cancel(RoomName("room"), id: Array("x".utf8))) }
+            if waste == .cancelled { scene.client.perform(.cancel(RoomName("room"), id: Array("x".utf8))) }
             scene.cluster.run(milliseconds: 10)
         }
         scene.cluster.run(milliseconds: 1000)
@@ -41,7 +41,7 @@ import Testing
         }
         #expect(scene.logBytes > 7_000_000)
         scene.broker.onDisk(.full)
-        scene.client.order(.clear(RoomName("room")))
+        scene.client.perform(.clear(RoomName("room")))
         scene.cluster.run(milliseconds: 1000)
         #expect(scene.logBytes < 100_000)
     }
@@ -54,7 +54,7 @@ import Testing
             scene.cluster.run(milliseconds: 10)
         }
         scene.broker.onDisk(.full)
-        scene.client.order(.clear(RoomName("room")))
+        scene.client.perform(.clear(RoomName("room")))
         scene.cluster.run(milliseconds: 20_000)
         #expect(scene.logBytes < 11_000_000)
     }
@@ -94,13 +94,13 @@ import Testing
         #expect(scene.cluster.events.count { if case .scheduleBlocked = $0.1 { true } else { false } } == 1)
 
         let all = (0..<50).map { "\($0)" }
-        scene.client.order(.cancel(RoomName("new1"), id: Array("49".utf8)))
-        scene.client.order(.clear(RoomName("old")))
+        scene.client.perform(.cancel(RoomName("new1"), id: Array("49".utf8)))
+        scene.client.perform(.clear(RoomName("old")))
         scene.cluster.run(milliseconds: 200)
         #expect(try scene.texts(in: "new0") == all && scene.broker.status().blockedMessages == 49)
 
         // A publish takes the last place before the owner's next tick.
-        scene.client.order(.clear(RoomName("other")))
+        scene.client.perform(.clear(RoomName("other")))
         scene.cluster.settle()
         scene.client.publish("new1", "direct")
         scene.cluster.settle()

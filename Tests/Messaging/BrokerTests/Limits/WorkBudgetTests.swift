@@ -128,7 +128,7 @@ import Testing
     func longSweep() throws {
         let scene = try WorkScene(partitions: 1) { ($0.cleanup, $0.batchBytes) = (.seconds(1), 4096) }
         for number in 0..<5000 { scene.client.publish("room\(number / 2)", "\(number)") }
-        scene.client.order(.clear(RoomName("room0")))
+        scene.client.perform(.clear(RoomName("room0")))
         scene.cluster.settle()
         let end = scene.states()[0].applied
         scene.cluster.run(milliseconds: 500)

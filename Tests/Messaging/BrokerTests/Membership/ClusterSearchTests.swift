@@ -101,7 +101,7 @@ import Testing
         var alone = search(.member(others: [:], isCopy: false, isAlone: true), cluster: cluster)
         #expect(alone.introduction.isAsking)
         #expect(alone.step(at: start) == .wait(["n2", "n3"]))
-        #expect(alone.step(at: start + ClusterSearch.patience) == .enter)
+        #expect(alone.step(at: start + ClusterSearch.timeout) == .enter)
         let stranger = Introduction(standing: .member, cluster: other)
         let reason = alone.refusal(of: "n2", stranger)
         #expect(reason?.contains("different clusters") == true)
@@ -138,7 +138,7 @@ import Testing
             hasRebooted: true,
             now: start
         )
-        let later = start + ClusterSearch.witnessesPatience
+        let later = start + ClusterSearch.witnessTimeout
         #expect(search.step(at: start) == .wait(["n2", "n3"]) && search.step(at: later) == .enter)
         search.refused("the disk went back in time of 'n2': this is its start 2, and it has had start 4", at: start)
         #expect(search.loss == nil, "this node has refused another one")

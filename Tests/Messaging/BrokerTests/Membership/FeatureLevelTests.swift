@@ -18,7 +18,7 @@ import Testing
         var settings = try MiniCluster(partitions: 1).broker(1).settings
         settings.agreedFeatureLevel = level
         let broker = try Broker(settings: settings, restored: [], now: .zero, wall: 0)
-        #expect(broker.hub.hasFeatureLevel4 == (level == 4))
+        #expect(broker.hub.tracksAuthorsAndAttempts == (level == 4))
     }
 
     @Test("a feature level only goes up; a snapshot of before levels is of level 1")

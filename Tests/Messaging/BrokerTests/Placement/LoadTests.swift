@@ -67,16 +67,16 @@ import Testing
 
     @Test("the keys of Redis commands are counted, wherever a command has them, and its other arguments are not")
     func keys() {
-        var unit = KeyUnit(kind: .commands)
+        var batch = KeyBatch(kind: .commands)
         func command(_ text: String) -> [[UInt8]] { text.split(separator: " ").map { Array($0.utf8) } }
-        unit.items = [
+        batch.items = [
             .command(database: 0, arguments: command("SET busy value")),
             .command(database: 0, arguments: command("EVALSHA 0123 1 busy busy-argument")),
             .command(database: 0, arguments: command("SCAN 0")),
             .transaction(watches: [], commands: [(0, command("INCR busy")), (0, command("GET other"))]),
         ]
         var names = BusyNames(seed: 3)
-        for _ in 0..<6400 { names.sample(unit: unit.encoded()[...], PartitionID(64)) }
+        for _ in 0..<6400 { names.sample(batch: batch.encoded()[...], PartitionID(64)) }
         names.turn(after: .seconds(1))
         #expect(names.busiest.map { String(decoding: $0.name, as: UTF8.self) } == ["busy", "other"])
         let rates = names.busiest.map { Double($0.rate) * 4 / 6400 }

@@ -118,7 +118,7 @@ final class PresenceScene {
     {
         let visitor = connect(name, on: node, about: room)
         let token = RequestToken(session: visitor.session, command: 1)
-        cluster.broker(node).hub.subscribe(token, room: RoomName(room), options: SubscribeOptions(patience: .endless))
+        cluster.broker(node).hub.subscribe(token, room: RoomName(room), options: SubscribeOptions(timeout: .endless))
         enter(visitor, user: user, info: info, watches: watches)
         return visitor
     }

@@ -16,7 +16,7 @@ import Testing
         let cluster = try MiniCluster(partitions: 1) {
             $0.agreedFeatureLevel = 3
             $0.keyPartitions = keyPartitions
-            $0.doubtPatience = .seconds(5)
+            $0.doubtTimeout = .seconds(5)
         }
         cluster.run(milliseconds: 1000)
         cluster.tell([1: 3, 2: 3, 3: 3])

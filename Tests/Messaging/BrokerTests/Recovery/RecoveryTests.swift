@@ -33,8 +33,8 @@ import Testing
         Membership(voters: voters.map { NodeID(UInt64($0)) }, outgoing: outgoing.map { NodeID(UInt64($0)) })
     }
 
-    private static func copy(_ group: Int, _ memberships: Membership..., last: LogIndex, term: Term) -> SurvivingCopy {
-        SurvivingCopy(
+    private static func copy(_ group: Int, _ memberships: Membership..., last: LogIndex, term: Term) -> SurvivingReplica {
+        SurvivingReplica(
             group: GroupID(rawValue: UInt32(group)),
             memberships: memberships,
             commit: last,
@@ -44,7 +44,7 @@ import Testing
         )
     }
 
-    private static func report(_ number: Int, _ control: ControlState, _ copies: [SurvivingCopy]) -> SurvivorReport {
+    private static func report(_ number: Int, _ control: ControlState, _ copies: [SurvivingReplica]) -> SurvivorReport {
         SurvivorReport(cluster: "c", node: ids[number - 1], name: "n\(number)", control: control, copies: copies)
     }
 
@@ -194,7 +194,7 @@ import Testing
     /// The node's report, as its disk has it.
     private func report(_ number: Int, _ disk: [(GroupID, RestoredReplica)]) throws -> SurvivorReport {
         var control: ControlState?
-        var copies: [SurvivingCopy] = []
+        var copies: [SurvivingReplica] = []
         for (group, restored) in disk {
             let genesis = group.partition.flatMap { control?.genesis?.replicas(of: $0) }
             var reader = try CopyReader(group, restored, base: Membership(voters: genesis ?? Self.ids))

@@ -133,7 +133,7 @@ import Testing
         broker.hub.publish(.nobody, room: room, body: [1], idempotencyKey: [1], author: options.author)
         var message = ScheduledMessage(id: [1], due: 0, body: [1])
         message.author = options.author
-        _ = client.order(.schedule(room, message, delay: 0))
+        _ = client.perform(.schedule(room, message, delay: 0))
         cluster.run(milliseconds: 1000)
         let state = try #require(broker.partitionState(broker.partition(of: room)))
         #expect(state.head(of: room).next == 3 && state.cursor([1], in: room) != nil)

@@ -64,7 +64,7 @@ struct HistoryReadTests {
         cluster.holdsReads = true
         let before = cluster.reads
         let clients = (1...3).map { MiniClient(cluster, on: $0) }
-        for client in clients { client.subscribe("long:a", SubscribeOptions(fromBeginning: true, patience: .endless)) }
+        for client in clients { client.subscribe("long:a", SubscribeOptions(fromBeginning: true, timeout: .endless)) }
         cluster.run(milliseconds: 60_000)
         #expect(cluster.reads - before == 1)
         for _ in 0..<10 {

@@ -261,9 +261,9 @@ import Testing
             cluster.run(milliseconds: wait)
             let hasty = (1...20).map { _ in MiniClient(cluster, on: 1) }
             let patient = MiniClient(cluster, on: 1)
-            let position = SubscribeOptions(recover: Position(epoch: 7, offset: 3), patience: .brief)
+            let position = SubscribeOptions(recover: Position(epoch: 7, offset: 3), timeout: .brief)
             for client in hasty {
-                client.subscribe(first, SubscribeOptions(patience: .brief))
+                client.subscribe(first, SubscribeOptions(timeout: .brief))
                 client.subscribe(second, position)
             }
             patient.subscribe(first)
@@ -290,8 +290,8 @@ import Testing
         for node in 2...3 { cluster.pause(node) }
         cluster.run(milliseconds: 3000)
         let client = MiniClient(cluster, on: 1)
-        client.subscribe("a", SubscribeOptions(fromBeginning: true, patience: .endless))
-        client.subscribe("new", SubscribeOptions(patience: .endless))
+        client.subscribe("a", SubscribeOptions(fromBeginning: true, timeout: .endless))
+        client.subscribe("new", SubscribeOptions(timeout: .endless))
         cluster.run(milliseconds: 15_000)
         MiniClient.deliver(cluster, [client, neighbour, publisher])
         #expect(client.subscribed.isEmpty)

@@ -6,7 +6,7 @@ import Rooms
 import Testing
 
 @Suite(.ownThread(nice: 5)) struct ScheduleTests {
-    private func order(_ text: String, in room: String = "later", after delay: UInt64) -> RoomOrder {
+    private func operation(_ text: String, in room: String = "later", after delay: UInt64) -> RoomOperation {
         let body = MessageBody(payload: Array(text.utf8)[...]).encoded()
         return .schedule(RoomName(room), ScheduledMessage(id: Array(text.utf8), due: 0, body: body), delay: delay)
     }
@@ -22,7 +22,7 @@ import Testing
         let owner = try #require(cluster.owner(of: "later"))
         let client = MiniClient(cluster, on: owner % 3 + 1)
         client.subscribe("later")
-        client.order(order("x", after: 500))
+        client.perform(operation("x", after: 500))
         cluster.run(milliseconds: 480)
         MiniClient.deliver(cluster, [client])
         #expect(client.received["later", default: []].isEmpty)
@@ -43,9 +43,9 @@ import Testing
         cluster.tell([1: 3, 2: 2, 3: 3])
         cluster.run(milliseconds: 2000)
         let client = MiniClient(cluster, on: 1)
-        let commands = [client.order(order("x", after: 0)), client.order(.clear(RoomName("later")))]
+        let commands = [client.perform(operation("x", after: 0)), client.perform(.clear(RoomName("later")))]
         cluster.run(milliseconds: 100)
         MiniClient.deliver(cluster, [client])
-        #expect(commands.map { client.published[$0] } == [.failure(.noOrders), .failure(.noOrders)])
+        #expect(commands.map { client.published[$0] } == [.failure(.operationsUnsupported), .failure(.operationsUnsupported)])
     }
 }

@@ -8,7 +8,7 @@ import Testing
     /// Sends a command in parts of 10 bytes, and returns the one that runs it.
     private func send(_ line: String, ticket: UInt64, _ pair: inout PartitionPair) -> [[UInt8]] {
         var writer = ByteWriter()
-        KeyUnit.write(KeyspaceSession.split(line), to: &writer)
+        KeyBatch.write(KeyspaceSession.split(line), to: &writer)
         for start in stride(from: 0, to: writer.count, by: 10) {
             let part = Array(writer.bytes[start..<min(start + 10, writer.count)])
             let words = [Array(".part".utf8), Decimal.bytes(of: Int64(start)), part]
@@ -57,7 +57,7 @@ import Testing
     @Test("members that do not know parts, and those that do, refuse them alike")
     func level() {
         var pair = PartitionPair()
-        let part = KeyUnit.Item.command(database: 0, arguments: [Array(".part".utf8), [48], [1]])
+        let part = KeyBatch.Item.command(database: 0, arguments: [Array(".part".utf8), [48], [1]])
         #expect(pair.write(part, ticket: 1).contains("unknown"))
         #expect(pair.owner.keyspace.parts.isEmpty)
     }
@@ -84,9 +84,9 @@ import Testing
         #expect(pair.write(.transaction(watches: [], commands: commands)).contains("EXECABORT"))
         #expect(pair("EXISTS key other third") == "0")
         #expect(pair.owner.keyspace.parts.byteCount > 0, "the command with another name")
-        var unit = KeyUnit(kind: .cancel, tickets: [6])
-        unit.tickets = [6]
-        pair.log { $0.unit(relay: PartitionPair.relay, sequence: 100, acknowledgedBelow: 100, unit.encoded()[...]) }
+        var batch = KeyBatch(kind: .cancel, tickets: [6])
+        batch.tickets = [6]
+        pair.log { $0.batch(relay: PartitionPair.relay, sequence: 100, acknowledgedBelow: 100, batch.encoded()[...]) }
         #expect(pair.owner.keyspace.parts.isEmpty)
     }
 }

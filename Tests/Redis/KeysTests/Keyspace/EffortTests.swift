@@ -11,11 +11,11 @@ struct EffortTests {
 
     /// Each of `list`, `set`, `hash`, `zset` and `stream` has 100 elements, and `few` has one.
     init() throws {
-        var batch = KeyBatchWriter(timestamp: 1, chance: 1)
-        batch.begin(seed: 1)
-        batch.level(3)
+        var writer = KeyEntryWriter(timestamp: 1, chance: 1)
+        writer.begin(seed: 1)
+        writer.level(3)
         var effects: [KeyPartition.Effect] = []
-        try keys.apply(index: 1, data: batch.bytes, into: &effects)
+        try keys.apply(index: 1, data: writer.bytes, into: &effects)
         for number in 1...100 {
             for line in ["RPUSH list #", "SADD set #", "HSET hash # x", "ZADD zset # #", "XADD stream # a b"] {
                 try run(line.replacing("#", with: "\(number)"))
@@ -28,19 +28,19 @@ struct EffortTests {
         line.split(separator: " ").map { Array($0.replacing("_", with: " ").utf8) }
     }
 
-    private func entry(_ item: KeyUnit.Item) -> [UInt8] {
-        var unit = KeyUnit(kind: .commands)
-        unit.items = [.command(database: 0, arguments: arguments("GET key")), item]
-        var batch = KeyBatchWriter(timestamp: 1, chance: 1)
-        batch.uses([(0, Array("list".utf8))])
-        batch.forget([RelayID(rawValue: 9)])
-        batch.unit(
+    private func entry(_ item: KeyBatch.Item) -> [UInt8] {
+        var batch = KeyBatch(kind: .commands)
+        batch.items = [.command(database: 0, arguments: arguments("GET key")), item]
+        var writer = KeyEntryWriter(timestamp: 1, chance: 1)
+        writer.uses([(0, Array("list".utf8))])
+        writer.forget([RelayID(rawValue: 9)])
+        writer.batch(
             relay: RelayID(rawValue: 1),
             sequence: keys.applied,
             acknowledgedBelow: keys.applied,
-            unit.encoded()[...]
+            batch.encoded()[...]
         )
-        return batch.bytes
+        return writer.bytes
     }
 
     private mutating func run(_ line: String) throws {
@@ -51,7 +51,7 @@ struct EffortTests {
 
     private func isSlow(_ line: String, limit: Int = 50) -> Bool {
         let alone = keys.isSlow(entry: entry(.command(database: 0, arguments: arguments(line))), limit: limit)
-        let watch = KeyUnit.Watch(database: 0, key: [1], version: 300)
+        let watch = KeyBatch.Watch(database: 0, key: [1], version: 300)
         let transaction = entry(.transaction(watches: [watch], commands: [(0, arguments(line))]))
         #expect(keys.isSlow(entry: transaction, limit: limit) == alone, "a transaction is judged by its commands")
         return alone

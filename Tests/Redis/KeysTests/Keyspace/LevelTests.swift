@@ -41,32 +41,32 @@ import Testing
 
         init() throws { try apply { $0.begin(seed: 5) } }
 
-        mutating func apply(_ write: (inout KeyBatchWriter) -> Void) throws {
-            var batch = KeyBatchWriter(timestamp: 1_700_000_000_000 + index, chance: 7)
-            write(&batch)
+        mutating func apply(_ write: (inout KeyEntryWriter) -> Void) throws {
+            var writer = KeyEntryWriter(timestamp: 1_700_000_000_000 + index, chance: 7)
+            write(&writer)
             index += 1
             var effects: [KeyPartition.Effect] = []
-            try new.apply(index: index, data: batch.bytes, into: &effects)
-            try old.apply(index: index, data: batch.bytes, into: &effects)
+            try new.apply(index: index, data: writer.bytes, into: &effects)
+            try old.apply(index: index, data: writer.bytes, into: &effects)
         }
 
         /// The replies of both.
         mutating func callAsFunction(_ words: [[UInt8]]) throws -> [String] {
-            var unit = KeyUnit(kind: .commands)
-            unit.items = [.command(database: 0, arguments: words)]
+            var batch = KeyBatch(kind: .commands)
+            batch.items = [.command(database: 0, arguments: words)]
             sequence += 1
             let number = sequence
-            var batch = KeyBatchWriter(timestamp: 1_700_000_000_000 + index, chance: 7)
-            batch.unit(
+            var writer = KeyEntryWriter(timestamp: 1_700_000_000_000 + index, chance: 7)
+            writer.batch(
                 relay: RelayID(rawValue: 1),
                 sequence: number,
                 acknowledgedBelow: number,
-                unit.encoded()[...]
+                batch.encoded()[...]
             )
             index += 1
             var effects: [KeyPartition.Effect] = []
-            try new.apply(index: index, data: batch.bytes, into: &effects)
-            try old.apply(index: index, data: batch.bytes, into: &effects)
+            try new.apply(index: index, data: writer.bytes, into: &effects)
+            try old.apply(index: index, data: writer.bytes, into: &effects)
             return effects.compactMap { effect in
                 guard case .decided(_, _, .replied(let bytes)) = effect else { return nil }
                 return KeyspaceSession.show(bytes)

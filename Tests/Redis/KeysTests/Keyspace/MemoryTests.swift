@@ -36,15 +36,15 @@ import Testing
             let database = Int(pair.random.below(2))
             let line = words.map { String(decoding: $0, as: UTF8.self) }.joined(separator: " ")
             if command.flags.contains(.readonly), !command.isLogged, pair.random.chance(2, in: 3) {
-                var unit = KeyUnit(kind: .commands)
-                unit.items = [.command(database: database, arguments: words)]
-                _ = try unit.encoded().withUnsafeBytes {
+                var batch = KeyBatch(kind: .commands)
+                batch.items = [.command(database: database, arguments: words)]
+                _ = try batch.encoded().withUnsafeBytes {
                     try pair.owner.read($0, from: PartitionPair.relay, now: pair.time)
                 }
             } else if !line.lowercased().hasPrefix("object idletime") {
                 let ticket = pair.random.chance(1, in: 4) ? UInt64(step + 1) : 0
                 let isTransaction = ticket == 0 && pair.random.chance(1, in: 5)
-                let item: KeyUnit.Item =
+                let item: KeyBatch.Item =
                     isTransaction
                     ? .transaction(watches: [], commands: [(database, words), (1 - database, commands.next())])
                     : .command(database: database, arguments: words)
@@ -185,7 +185,7 @@ import Testing
         var pair = PartitionPair()
         #expect(pair("SET key value") == "OK")
         #expect(pair(".configure maxmemory 1") == "OK")
-        func transaction(_ lines: String...) -> KeyUnit.Item {
+        func transaction(_ lines: String...) -> KeyBatch.Item {
             .transaction(watches: [], commands: lines.map { (0, KeyspaceSession.split($0)) })
         }
         let reply = pair.write(transaction("DEL key", "SET other 1"))
@@ -206,7 +206,7 @@ import Testing
         #expect(pair("SET key value") == "OK")
         #expect(pair("BLMOVE from to LEFT RIGHT 0", ticket: 7) == "waits")
         #expect(pair("BLPOP other 0", ticket: 8) == "waits")
-        let item = KeyUnit.Item.transaction(
+        let item = KeyBatch.Item.transaction(
             watches: [],
             commands: ["RPUSH from a", "RPUSH other b", ".configure maxmemory 1"].map { (0, KeyspaceSession.split($0)) }
         )

@@ -28,7 +28,7 @@ import Testing
             publishes_per_user = 1
             """
         let configuration = try ClusterConfiguration.load(text: text, path: "r", environment: [:])
-        let places = try #require(ConnectionPlaces(configuration))
+        let places = try #require(ConnectionCounts(configuration))
         let taken = ["ann", "ann", "ann", "bob", "cleo"].map { places.place(of: identity($0, "guest"), insteadOf: nil) }
         #expect(taken.map { $0 != nil } == [true, true, false, true, false])
         let rates = try #require(UserRates(configuration))

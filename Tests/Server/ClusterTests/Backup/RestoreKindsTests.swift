@@ -91,9 +91,9 @@ extension RealProcesses {
         func differences() throws {
             func inventory(due: Timestamp?) throws -> StateInventory {
                 var (state, effects) = (PartitionState(partition: PartitionID(rawValue: 0)), [PartitionState.Effect]())
-                var batch = CommandBatchWriter(timestamp: 77)
+                var batch = RoomEntryWriter(timestamp: 77)
                 if let due {
-                    let order = RoomOrder.schedule(
+                    let operation = RoomOperation.schedule(
                         RoomName("a"),
                         ScheduledMessage(id: [1], due: due, body: [1]),
                         delay: 0
@@ -102,7 +102,7 @@ extension RealProcesses {
                         relay: RelayID(rawValue: 1),
                         sequence: 0,
                         acknowledgedBelow: 0,
-                        command: order.encoded()[...]
+                        command: operation.encoded()[...]
                     )
                 }
                 try state.apply(index: 1, data: batch.bytes, into: &effects)

@@ -97,9 +97,9 @@ extension Simulation {
 
     private var keyNames: Set<[UInt8]> {
         guard var keys = oracle.references.last?.keys else { return [] }
-        var unit = KeyUnit(kind: .commands)
-        unit.items = [.command(database: 0, arguments: [Array("KEYS".utf8), Array("*".utf8)])]
-        let outcome = unit.encoded().withUnsafeBytes { try? keys.read($0, from: RelayID(rawValue: 0), now: 0) }
+        var batch = KeyBatch(kind: .commands)
+        batch.items = [.command(database: 0, arguments: [Array("KEYS".utf8), Array("*".utf8)])]
+        let outcome = batch.encoded().withUnsafeBytes { try? keys.read($0, from: RelayID(rawValue: 0), now: 0) }
         guard case .replied(let bytes)? = outcome else { return [] }
         var (parser, position) = (RESPReplyParser(), 0)
         let reply = bytes.withUnsafeBytes { try? parser.next($0, from: &position) }

@@ -140,19 +140,19 @@ final class KeyClient: Client {
             }
         }
         lookedAt = simulation.now
-        var unit = KeyUnit(kind: .commands)
-        unit.items = [.command(database: 0, arguments: line.map { Array($0.utf8) })]
+        var batch = KeyBatch(kind: .commands)
+        batch.items = [.command(database: 0, arguments: line.map { Array($0.utf8) })]
         pending = (command, row, nil)
         request { [unowned self] broker, session in
-            var unit = unit
+            var batch = batch
             if waits {
-                unit.ticket = broker.nextTicket()
-                if pending?.command == command { pending?.ticket = unit.ticket }
+                batch.ticket = broker.nextTicket()
+                if pending?.command == command { pending?.ticket = batch.ticket }
             }
             broker.execute(
                 RequestToken(session: session, command: command),
                 keyPartition: 0,
-                unit: unit.encoded(),
+                batch: batch.encoded(),
                 isReadOnly: isReadOnly
             )
         }

@@ -73,15 +73,15 @@ final class LockClient: Client {
         let command = command()
         pending = (command, action.map { simulation.note(key, $0, of: self) })
         let calls = lines.map { line in (database: 0, arguments: line.map { Array($0.utf8) }) }
-        var unit = KeyUnit(kind: .commands)
-        unit.items = [.transaction(watches: [], commands: calls)]
-        let bytes = unit.encoded()
+        var batch = KeyBatch(kind: .commands)
+        batch.items = [.transaction(watches: [], commands: calls)]
+        let bytes = batch.encoded()
         request { [unowned self] broker, session in
-            if action == .get, let outcome = broker.read(keyPartition: 0, unit: bytes) {
+            if action == .get, let outcome = broker.read(keyPartition: 0, batch: bytes) {
                 return keys(command, .success(outcome))
             }
             let token = RequestToken(session: session, command: command)
-            broker.execute(token, keyPartition: 0, unit: bytes, isReadOnly: action == .get)
+            broker.execute(token, keyPartition: 0, batch: bytes, isReadOnly: action == .get)
         }
         after(simulation.swarm.broker.requestTimeout * 3) { [unowned self] in
             guard pending?.command == command else { return }

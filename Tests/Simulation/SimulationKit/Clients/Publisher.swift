@@ -156,8 +156,8 @@ final class Publisher: Client {
             )
         }
         // The client's own patience.
-        let patience = simulation.swarm.broker.requestTimeout * 2
-        after(patience) { [unowned self] in
+        let timeout = simulation.swarm.broker.requestTimeout * 2
+        after(timeout) { [unowned self] in
             guard let row = open.firstIndex(where: { $0.command == command }) else { return }
             end(row, .info)
             change()

@@ -35,7 +35,7 @@ final class TableUser: Client {
 
     private func change() {
         guard !simulation.clientChance.chance(1, in: 100) else {
-            return request { broker, _ in broker.hub.order(.nobody, .clearTable(TableUser.room)) }
+            return request { broker, _ in broker.hub.perform(.nobody, .clearTable(TableUser.room)) }
         }
         var message = MessageBody(payload: Array("1".utf8)[...])
         (message.key, message.isRemoval) = (Array("k\(draw() % 20)".utf8), draw() % 4 == 0)
@@ -59,7 +59,7 @@ final class TableUser: Client {
         position = position ?? page.position
         for row in page.publications { TableCheck.apply(row, to: &rows) }
         if let next = page.next { return read(after: next) }
-        let options = SubscribeOptions(recover: position, patience: .endless)
+        let options = SubscribeOptions(recover: position, timeout: .endless)
         request { $0.hub.subscribe(RequestToken(session: $1, command: 0), room: TableUser.room, options: options) }
     }
 

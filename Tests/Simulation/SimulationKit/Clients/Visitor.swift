@@ -47,7 +47,7 @@ final class Visitor: Client {
             since: simulation.wall(simulation.nodes[connection.node])
         )
         request { [room] broker, session in
-            let options = SubscribeOptions(patience: .endless)
+            let options = SubscribeOptions(timeout: .endless)
             broker.hub.subscribe(RequestToken(session: session, command: 0), room: room, options: options)
             broker.hub.enter(session, room: room, as: member, watches: true)
         }

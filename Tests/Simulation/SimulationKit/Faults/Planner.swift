@@ -45,10 +45,10 @@ final class Planner: Client {
         }
     }
 
-    private func send(_ order: RoomOrder, about message: UInt64) {
+    private func send(_ operation: RoomOperation, about message: UInt64) {
         let command = command()
         (requests[command], fates[message]) = (message, .unknown)
-        request { $0.hub.order(RequestToken(session: $1, command: command), order) }
+        request { $0.hub.perform(RequestToken(session: $1, command: command), operation) }
     }
 
     override func published(_ command: UInt64, _ result: Result<PublishOutcome, RequestError>) {

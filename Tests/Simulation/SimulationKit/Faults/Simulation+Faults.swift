@@ -162,8 +162,8 @@ extension Simulation {
         }
         let length = faultChance.milliseconds(50...2500)
         if faultChance.chance(1, in: 2) {
-            let patience = faultChance.milliseconds(20...1000)
-            after(patience) { [unowned self] in
+            let timeout = faultChance.milliseconds(20...1000)
+            after(timeout) { [unowned self] in
                 for a in left {
                     for b in right where !network.isOpen(a, b) { reset(a, b) }
                 }

@@ -90,7 +90,7 @@ extension Simulation {
     private func isKnownBeyond(_ image: DiskImage, _ node: SimulatedNode) -> Bool {
         nodes.allSatisfy { peer in
             guard peer !== node else { return true }
-            guard let mark = PeerMarks(decoding: peer.savedMarks)[node.id] else { return false }
+            guard let mark = PeerWatermarks(decoding: peer.savedMarks)[node.id] else { return false }
             return (UInt32(truncatingIfNeeded: mark.incarnation), mark.record) > (image.life, image.written)
         }
     }

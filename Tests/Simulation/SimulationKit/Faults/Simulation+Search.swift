@@ -4,7 +4,7 @@ import PeerProtocol
 import Primitives
 
 /// How a process that starts finds its cluster, and learns from others that its disk went back in time. The decisions
-/// are those of `ClusterSearch`, `StartHistory` and `PeerMarks`.
+/// are those of `ClusterSearch`, `StartHistory` and `PeerWatermarks`.
 extension Simulation {
     /// The node has opened its log. Its brokers begin when the search says so.
     func search(_ node: SimulatedNode, _ recovery: Recovery) {
@@ -25,13 +25,13 @@ extension Simulation {
             now: now
         )
         node.hasRebooted = false
-        node.lobby = (search, recovery)
+        node.bootstrap = (search, recovery)
         for waiting in nodes { stepSearch(waiting) }
         keepSearching(node, life: node.life)
     }
 
     private func keepSearching(_ node: SimulatedNode, life: UInt32) {
-        guard node.life == life, node.lobby != nil, failures.isEmpty else { return }
+        guard node.life == life, node.bootstrap != nil, failures.isEmpty else { return }
         after(.milliseconds(20)) { [unowned self] in
             if node.life == life { stepSearch(node) }
             keepSearching(node, life: life)
@@ -39,11 +39,11 @@ extension Simulation {
     }
 
     private func stepSearch(_ node: SimulatedNode) {
-        guard var search = node.lobby?.search, let recovery = node.lobby?.recovery else { return }
+        guard var search = node.bootstrap?.search, let recovery = node.bootstrap?.recovery else { return }
         if case .wait = search.step(at: now) {
             for peer in nodes where peer !== node { introduce(node, &search, to: peer) }
         }
-        node.lobby = (search, recovery)
+        node.bootstrap = (search, recovery)
         switch search.step(at: now) {
         case .wait: return
         case .refuse(let reason):
@@ -61,7 +61,7 @@ extension Simulation {
                 sometimes.note(.lossToldAtStart)
             }
         }
-        node.lobby = nil
+        node.bootstrap = nil
         node.isUnconfirmed = false
         begin(node, recovery)
     }
@@ -69,7 +69,7 @@ extension Simulation {
     /// A handshake. These links carry no messages, so each step of the search makes them anew.
     private func introduce(_ node: SimulatedNode, _ search: inout ClusterSearch, to peer: SimulatedNode) {
         search.part(from: peer.id)
-        guard peer.isRunning || peer.lobby != nil, !peer.isPaused, network.isOpen(node.index, peer.index) else {
+        guard peer.isRunning || peer.bootstrap != nil, !peer.isPaused, network.isOpen(node.index, peer.index) else {
             return
         }
         var process = node.process
@@ -77,7 +77,7 @@ extension Simulation {
         if let reason = objection(of: peer, to: process) {
             return search.refused("refused by the peer: \(reason)", at: now)
         }
-        let theirs = peer.lobby?.search.introduction ?? Introduction(standing: .member, cluster: newestControl?.cluster)
+        let theirs = peer.bootstrap?.search.introduction ?? Introduction(standing: .member, cluster: newestControl?.cluster)
         if let reason = search.refusal(of: peer.name, theirs) {
             return fail("node \(node.id) refuses \(peer.id): \(reason)")
         }
@@ -91,8 +91,8 @@ extension Simulation {
     /// Tells the node's mark to those who hear it, and saves theirs. Called with every tick.
     func exchangeMarks(_ node: SimulatedNode) {
         guard now >= node.nextMark, let store = node.store else { return }
-        node.nextMark = now + DiskMark.interval
-        let mark = DiskMark(incarnation: node.process.incarnation, record: store.durableLSN)
+        node.nextMark = now + DiskWatermark.interval
+        let mark = DiskWatermark(incarnation: node.process.incarnation, record: store.durableLSN)
         for peer in nodes where peer !== node && peer.isRunning && !peer.isPaused {
             guard network.pairs[network.pair(node.index, peer.index)].isConnected,
                 network.directions[network.link(node.index, peer.index)].cuts == 0

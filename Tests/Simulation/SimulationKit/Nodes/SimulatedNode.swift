@@ -34,10 +34,10 @@ final class SimulatedNode {
     var hasFounded = false
     var hasRebooted = false
     /// While the process has opened its log, and has no brokers yet.
-    var lobby: (search: ClusterSearch, recovery: Recovery)?
+    var bootstrap: (search: ClusterSearch, recovery: Recovery)?
     /// What the process knows about those of other nodes, and what its disk has of that.
     var duplicates = DuplicateCheck()
-    var marks = PeerMarks()
+    var marks = PeerWatermarks()
     var savedMarks: [UInt8] = []
     var nextMark = Instant.zero
     /// The feature level of its program.
@@ -152,7 +152,7 @@ final class SimulatedNode {
         life += 1
         brokers = []
         duplicates = DuplicateCheck()
-        lobby = nil
+        bootstrap = nil
         edges = []
         loops = []
         store = nil

@@ -20,7 +20,7 @@ extension Simulation {
 
     /// Starts the node's process from what its disk holds.
     func start(_ node: SimulatedNode) {
-        guard !node.isRunning, node.lobby == nil, !node.isOutside, !node.isAbandoned else { return }
+        guard !node.isRunning, node.bootstrap == nil, !node.isOutside, !node.isAbandoned else { return }
         node.life += 1
         node.starts = node.history.number(after: node.starts)
         let recovery: Recovery
@@ -34,7 +34,7 @@ extension Simulation {
             node.store = opened.store
             recovery = opened.recovery
             let found = opened.store.durableLSN - (recovery.report.isFull ? 0 : 1)
-            node.history.begin(DiskMark(incarnation: node.process.incarnation, record: found))
+            node.history.begin(DiskWatermark(incarnation: node.process.incarnation, record: found))
         } catch {
             if case .full = error {
                 let life = node.life
@@ -46,7 +46,7 @@ extension Simulation {
         noteRecovery(node, recovery.report)
         oracle.checkRecovery(node, recovery, simulation: self)
         if node.isInDoubt { node.history.distrust() }
-        node.marks = PeerMarks(decoding: node.savedMarks)
+        node.marks = PeerWatermarks(decoding: node.savedMarks)
         search(node, recovery)
     }
 

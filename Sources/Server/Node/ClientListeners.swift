@@ -6,16 +6,16 @@ import Sessions
 import WebSocket
 
 /// The listeners for WebSocket, HTTP and Redis clients, and the drain that moves the clients away.
-struct NodeDoors: Sendable {
+struct ClientListeners: Sendable {
     let drain: NodeDrain
     private let gateway: Gateway
-    private let redisClients: ShimListeners
+    private let redisClients: RESPListeners
 
-    static func open(_ setup: NodeSetup, _ backplane: NodeBackplane) async throws -> NodeDoors {
+    static func open(_ setup: NodeSetup, _ backplane: NodeBackplane) async throws -> ClientListeners {
         let gateway = try await openGateway(setup, backplane.edges.map(\.gateway))
-        let redisClients: ShimListeners
+        let redisClients: RESPListeners
         do {
-            redisClients = try await ShimListeners.open(setup, backplane.edges.compactMap(\.resp))
+            redisClients = try await RESPListeners.open(setup, backplane.edges.compactMap(\.resp))
         } catch {
             await gateway.stop()
             throw error
@@ -30,17 +30,17 @@ struct NodeDoors: Sendable {
             announce: { [gossip = backplane.gossip] in gossip?.setDraining($0) }
         )
         drain.follow(setup.live)
-        return NodeDoors(drain: drain, gateway: gateway, redisClients: redisClients)
+        return ClientListeners(drain: drain, gateway: gateway, redisClients: redisClients)
     }
 
     private static func openGateway(_ setup: NodeSetup, _ shards: [GatewayShard]) async throws -> Gateway {
         let port = setup.own.gatewayPort
         let auth = setup.configuration.auth
         if let url = HTTPURL(auth.connectURL) {
-            let fields = BackendAuthority.Fields(passed: auth.connectHeaders, emulated: auth.emulatedHeaders)
+            let fields = BackendAuthorizer.Fields(passed: auth.connectHeaders, emulated: auth.emulatedHeaders)
             for shard in shards {
                 try await shard.loop.loop.submit {
-                    shard.use(try BackendAuthority(url, fields, on: shard.loop))
+                    shard.use(try BackendAuthorizer(url, fields, on: shard.loop))
                 }.get()
             }
         }

@@ -17,7 +17,7 @@ struct RoomRecord {
 }
 
 /// The shard's rooms, indexed by the hub's dense numbers.
-struct RoomTable {
+struct EdgeRooms {
     private var records: ContiguousArray<RoomRecord?> = []
 
     subscript(room: HubRoomID) -> RoomRecord? {

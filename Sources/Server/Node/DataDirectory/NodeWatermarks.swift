@@ -8,10 +8,10 @@ import Primitives
 
 /// What lets a node notice that its disk went back in time, and lets it tell others that theirs did: its own starts,
 /// the marks of its peers, and the seal of its directory. May be used from any thread.
-final class NodeMarks: Sendable {
+final class NodeWatermarks: Sendable {
     private struct State {
         var history: StartHistory
-        var peers: PeerMarks
+        var peers: PeerWatermarks
         /// The last record that was written when the seal was made.
         var sealed: UInt64 = 0
         /// Requests that the log's keeper has not finished. No more are made meanwhile.
@@ -23,21 +23,21 @@ final class NodeMarks: Sendable {
         /// The upper half is the number of the start, and the lower half is random.
         let incarnation: UInt64
         fileprivate let history: StartHistory
-        fileprivate let peers: PeerMarks
+        fileprivate let peers: PeerWatermarks
 
         /// - Parameter isDistrusted: the directory's record says that all logs may lack their ends.
         init(in store: LogStore<PosixDisk>, _ recovery: Recovery, isDistrusted: Bool, random: UInt64) throws {
-            var history = try NodeMarks.history(in: store)
+            var history = try NodeWatermarks.history(in: store)
             incarnation = try Incarnation.next(in: store, history) << 32 | random >> 32
             // Opening the log has written one record, unless the disk is full.
             let found = store.durableLSN - (recovery.report.isFull ? 0 : 1)
-            history.begin(DiskMark(incarnation: incarnation, record: found))
+            history.begin(DiskWatermark(incarnation: incarnation, record: found))
             if isDistrusted { history.distrust() }
-            try store.writeMeta(NodeMarks.startsFile, history.encoded)
+            try store.writeMeta(NodeWatermarks.startsFile, history.encoded)
             self.history = history
-            let saved = store.readNote(NodeMarks.peersFile)
-            if saved == nil { try NodeMarks.forgetPeers(in: store) }
-            peers = PeerMarks(decoding: saved ?? [])
+            let saved = store.readNote(NodeWatermarks.peersFile)
+            if saved == nil { try NodeWatermarks.forgetPeers(in: store) }
+            peers = PeerWatermarks(decoding: saved ?? [])
         }
     }
 
@@ -75,10 +75,10 @@ final class NodeMarks: Sendable {
 
     // MARK: This node
 
-    var own: DiskMark { DiskMark(incarnation: incarnation, record: writer.progress.durable) }
+    var own: DiskWatermark { DiskWatermark(incarnation: incarnation, record: writer.progress.durable) }
 
     /// See `StartHistory.compare`.
-    func compare(_ known: DiskMark) -> String? { changeHistory { $0.compare(known) } }
+    func compare(_ known: DiskWatermark) -> String? { changeHistory { $0.compare(known) } }
 
     /// See `StartHistory.distrust`.
     func distrust() { changeHistory { $0.distrust() } }
@@ -91,7 +91,7 @@ final class NodeMarks: Sendable {
             return (outcome, after == before ? nil : after)
         }
         guard let changed else { return outcome }
-        writer.writeMeta(NodeMarks.startsFile, changed) { [logger] result in
+        writer.writeMeta(NodeWatermarks.startsFile, changed) { [logger] result in
             guard case .failure(let error) = result else { return }
             logger.error("the list of this node's starts was not saved", metadata: ["reason": "\(error)"])
         }
@@ -100,9 +100,9 @@ final class NodeMarks: Sendable {
 
     // MARK: Other nodes
 
-    func hear(_ mark: DiskMark, from node: NodeID) { state.withLock { $0.peers.hear(mark, from: node) } }
+    func hear(_ mark: DiskWatermark, from node: NodeID) { state.withLock { $0.peers.hear(mark, from: node) } }
 
-    func mark(of node: NodeID) -> DiskMark? { state.withLock { $0.peers[node] } }
+    func mark(of node: NodeID) -> DiskWatermark? { state.withLock { $0.peers[node] } }
 
     // MARK: Disk
 
@@ -121,7 +121,7 @@ final class NodeMarks: Sendable {
         }
         let done: LogWriter.Completion<Void> = { [self] _ in state.withLock { $0.pending -= 1 } }
         if hasGrown { writer.runOnKeeper({ [seal] in seal.renew() }, completion: done) }
-        if let marks { writer.writeNote(NodeMarks.peersFile, marks, completion: done) }
+        if let marks { writer.writeNote(NodeWatermarks.peersFile, marks, completion: done) }
     }
 
     /// From now on, the marks are saved and told to the peers. Called on shard 0's loop, once the node takes part.
@@ -129,7 +129,7 @@ final class NodeMarks: Sendable {
         var due = Instant.zero
         shard.atEveryTick { [self] now, _ in
             guard now >= due else { return }
-            due = now + DiskMark.interval
+            due = now + DiskWatermark.interval
             mesh?.links.tell(own.encoded)
             save(at: now)
         }

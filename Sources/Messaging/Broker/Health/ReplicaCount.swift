@@ -7,10 +7,10 @@ import Raft
 ///
 /// Leaders count the copies, and tell the other nodes when a number changes. Links deliver in order or are reset, and a
 /// new link begins with all numbers of the sender, so nothing is repeated.
-final class CopyCount {
+final class ReplicaCount {
     private let context: ShardContext
     /// What the newest leader of each group has said. Indexed by group.
-    private var rows: [MissingCopies?]
+    private var rows: [MissingReplicas?]
 
     init(_ context: ShardContext) {
         self.context = context
@@ -51,7 +51,7 @@ final class CopyCount {
         }
         // A joint membership still needs the old voters.
         let missing = max(replica.raft.membership.isJoint ? 1 : 0, wanted(of: replica.group) - copies)
-        let row = MissingCopies(group: replica.group, term: replica.raft.term, count: missing)
+        let row = MissingReplicas(group: replica.group, term: replica.raft.term, count: missing)
         guard rows[replica.row] != row else { return false }
         rows[replica.row] = row
         return true
@@ -69,7 +69,7 @@ final class CopyCount {
 
     // MARK: All nodes
 
-    func receive(_ counts: [MissingCopies]) {
+    func receive(_ counts: [MissingReplicas]) {
         for count in counts {
             let row = Int(count.group.rawValue)
             guard row < rows.count, count.term >= rows[row]?.term ?? 0 else { continue }

@@ -5,7 +5,7 @@ import Raft
 
 /// The groups that have a replica on this shard. Replicas are made from the disk or from the placement table, and
 /// removed when their leaders no longer need them.
-final class ReplicaTable {
+final class Replicas {
     private let context: ShardContext
     /// Indexed by group: the control group first, then the partitions.
     private var rows: [Replica?]

@@ -4,7 +4,7 @@ import Primitives
 
 /// The server that the clients of one listener see: which commands it has, which keys it answers, and whose replica it
 /// is.
-struct Face {
+struct ListenerRole {
     /// Where a command on keys has to go.
     enum Place {
         case partition(Int, slot: UInt32?)
@@ -24,7 +24,7 @@ struct Face {
         self.shard = shard
     }
 
-    var kind: RESPFace { listener.face }
+    var kind: RESPListenerKind { listener.listenerRole }
 
     /// As HELLO and INFO name it.
     var mode: String {
@@ -49,7 +49,7 @@ struct Face {
     /// Returns why this face, or the cluster's feature level, does not allow the command.
     func refusal(of command: ParsedCommand) -> String? {
         let row = shard.table.rows[command.row]
-        if row.flags.contains(.write), isReadOnly { return Face.readOnly }
+        if row.flags.contains(.write), isReadOnly { return ListenerRole.readOnly }
         guard row.traits.contains(.leveled) else { return nil }
         return shard.table.commands[command.row].refusal(command.arguments, clusterLevel: shard.broker.featureLevel)
     }
@@ -82,7 +82,7 @@ struct Face {
         for key in keys.dropFirst() {
             let other = HashSlot.slot(of: arguments[key.index])
             let isTogether = kind == .cluster ? other == slot : partition(ofSlot: other) == partition(ofSlot: slot)
-            if !isTogether { return .refused(Face.crossSlot) }
+            if !isTogether { return .refused(ListenerRole.crossSlot) }
         }
         return place(of: slot, mayReadReplica: readsReplicas && table.rows[row].flags.contains(.readonly))
     }

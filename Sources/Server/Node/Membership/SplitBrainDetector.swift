@@ -4,7 +4,7 @@ import SWIM
 
 /// Finds nodes that should be in this cluster and run as another one. Example: two nodes were used alone, and could not
 /// reach each other when they were started with a common file. Their links are never made, but their gossip meets.
-struct Strangers: Sendable {
+struct SplitBrainDetector: Sendable {
     /// The nodes that gossip knows and that were members while this process ran. One that has left still drains.
     private var known: Set<NodeID> = []
     private var since: [NodeID: Instant] = [:]
@@ -12,7 +12,7 @@ struct Strangers: Sendable {
     private(set) var names: [String] = []
 
     /// A new member may say that it is one before this node has heard so.
-    private static let patience = Interval.seconds(3)
+    private static let timeout = Interval.seconds(3)
 
     /// - Parameter isExpected: whether this node was told that the node of that name is in its cluster.
     mutating func see(_ seen: [Member], _ list: MemberList, at now: Instant, isExpected: (String) -> Bool) {
@@ -22,7 +22,7 @@ struct Strangers: Sendable {
                 && isExpected(member.metadata.name)
         }
         since = Dictionary(strangers.map { ($0.node, since[$0.node] ?? now) }) { first, _ in first }
-        names = strangers.filter { now - (since[$0.node] ?? now) >= Strangers.patience }.map(\.metadata.name).sorted()
+        names = strangers.filter { now - (since[$0.node] ?? now) >= SplitBrainDetector.timeout }.map(\.metadata.name).sorted()
     }
 
     /// What is wrong, and what to do. Nil if there are no such nodes.

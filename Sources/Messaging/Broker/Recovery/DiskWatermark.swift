@@ -2,10 +2,10 @@ import Primitives
 
 /// How much a node has made durable: which start of it this is, and how far its write-ahead log is synced.
 ///
-/// A node tells its peers, they keep it (`PeerMarks`), and they repeat it to each later start, which can then see
+/// A node tells its peers, they keep it (`PeerWatermarks`), and they repeat it to each later start, which can then see
 /// whether its disk still has all of that (`StartHistory`). What is not synced is in no mark, so a loss that the sync
 /// policy allows never looks like a disk that went back in time.
-package struct DiskMark: Equatable, Sendable {
+package struct DiskWatermark: Equatable, Sendable {
     /// The upper half is the number of the start, and the lower half is random.
     package var incarnation: UInt64
     /// The number of the last durable record of the write-ahead log.
@@ -33,9 +33,9 @@ package struct DiskMark: Equatable, Sendable {
 
     /// Returns nil if the bytes are too few. Later programs may append more.
     package init?(decoding bytes: [UInt8]) {
-        let mark = bytes.withUnsafeBytes { raw -> DiskMark? in
+        let mark = bytes.withUnsafeBytes { raw -> DiskWatermark? in
             var reader = ByteReader(raw)
-            return try? DiskMark(from: &reader)
+            return try? DiskWatermark(from: &reader)
         }
         guard let mark else { return nil }
         self = mark

@@ -2,7 +2,7 @@ import ClusterConfiguration
 import Gateway
 import Primitives
 
-extension ConnectionPlaces {
+extension ConnectionCounts {
     /// Returns nil if the configuration limits nobody.
     convenience init?(_ configuration: ClusterConfiguration) {
         let limits = configuration.limits

@@ -11,7 +11,7 @@ import Primitives
 ///                       command       database varint, arguments
 ///                       transaction   watches, commands
 ///     others        see `Kind`
-package struct KeyUnit: Equatable, Sendable {
+package struct KeyBatch: Equatable, Sendable {
     package enum Kind: UInt8, Sendable {
         /// Commands and transactions. Answered by their replies, one after the other.
         case commands = 0
@@ -95,7 +95,7 @@ package struct KeyUnit: Equatable, Sendable {
     package static let itemsMax = 1 << 20
     package static let argumentsMax = 1 << 20
 
-    package static func == (a: KeyUnit, b: KeyUnit) -> Bool { a.encoded() == b.encoded() }
+    package static func == (a: KeyBatch, b: KeyBatch) -> Bool { a.encoded() == b.encoded() }
 
     private var calls: [[[UInt8]]] {
         items.flatMap { item -> [[[UInt8]]] in
@@ -119,8 +119,8 @@ package struct KeyUnit: Equatable, Sendable {
 
     /// True if an encoded unit has a command that may need more memory.
     package static func takesMemory(_ bytes: ArraySlice<UInt8>) -> Bool {
-        guard let unit = bytes.withUnsafeBytes({ try? KeyUnit(decoding: $0) }) else { return false }
-        return unit.calls.contains { arguments in
+        guard let batch = bytes.withUnsafeBytes({ try? KeyBatch(decoding: $0) }) else { return false }
+        return batch.calls.contains { arguments in
             guard let name = ScriptCaller.plain(arguments).first, let row = KeyCommands.all.find(name) else {
                 return false
             }
@@ -145,7 +145,7 @@ package struct KeyUnit: Equatable, Sendable {
         case .commands:
             writer.write(UInt8(isRESP3 ? 1 : 0))
             writer.writeVarint(ticket)
-            for item in items { KeyUnit.write(item, to: &writer) }
+            for item in items { KeyBatch.write(item, to: &writer) }
         case .versions:
             writer.writeVarint(UInt64(keys.count))
             for (database, key) in keys {
@@ -198,15 +198,15 @@ package struct KeyUnit: Equatable, Sendable {
         self.kind = kind
         switch kind {
         case .commands:
-            (isRESP3, ticket) = try KeyUnit.readHead(&reader)
-            while !reader.isAtEnd { items.append(try KeyUnit.readItem(&reader)) }
+            (isRESP3, ticket) = try KeyBatch.readHead(&reader)
+            while !reader.isAtEnd { items.append(try KeyBatch.readItem(&reader)) }
         case .versions:
-            for _ in 0..<(try reader.readCount(limit: KeyUnit.argumentsMax, "keys")) {
-                let database = try KeyUnit.readDatabase(&reader)
+            for _ in 0..<(try reader.readCount(limit: KeyBatch.argumentsMax, "keys")) {
+                let database = try KeyBatch.readDatabase(&reader)
                 keys.append((database, try reader.readBytes(limit: Int(Int32.max), "key")))
             }
         case .done, .poll, .cancel, .unblock, .part:
-            for _ in 0..<(try reader.readCount(limit: KeyUnit.itemsMax, "tickets")) {
+            for _ in 0..<(try reader.readCount(limit: KeyBatch.itemsMax, "tickets")) {
                 tickets.append(try reader.readVarint())
             }
             if kind == .unblock { error = try reader.readBytes(limit: 1024, "error") }
@@ -289,7 +289,7 @@ package struct KeyUnit: Equatable, Sendable {
 }
 
 /// Writes a `.commands` unit directly from the memory of the arguments, without intermediate arrays.
-package struct KeyUnitWriter {
+package struct KeyBatchWriter {
     package private(set) var writer = ByteWriter()
     package private(set) var count = 0
 
@@ -298,7 +298,7 @@ package struct KeyUnitWriter {
         swap(&writer.bytes, &memory)
         writer.bytes.removeAll(keepingCapacity: true)
         writer.bytes.reserveCapacity(max(128, min(room, 128 << 10)))
-        writer.write(KeyUnit.Kind.commands.rawValue)
+        writer.write(KeyBatch.Kind.commands.rawValue)
         writer.write(UInt8(isRESP3 ? 1 : 0))
         writer.writeVarint(ticket)
     }
@@ -309,7 +309,7 @@ package struct KeyUnitWriter {
     /// Begins a command with this number of arguments, which are then added by `argument`.
     package mutating func command(database: Int, arguments: Int) {
         count += 1
-        writer.write(KeyUnit.ItemTag.command.rawValue)
+        writer.write(KeyBatch.ItemTag.command.rawValue)
         writer.writeVarint(UInt64(database))
         writer.writeVarint(UInt64(arguments))
     }
@@ -327,7 +327,7 @@ package enum KeyOutcome: Equatable, Sendable, StreamOutcome {
     /// The replies to all commands except the last, which waits. The reply to it follows by its ticket.
     case waits([UInt8])
     /// The unit was executed, but its replies are too long for this way. The owner may still have them (see
-    /// `KeyUnit.Kind.part`). If the unit was sent again after a failover, they are lost.
+    /// `KeyBatch.Kind.part`). If the unit was sent again after a failover, they are lost.
     case unknown
 
     /// The maximum size in bytes of replies that replicas keep until the relay has them.

@@ -10,7 +10,7 @@ import WebSocket
 
 /// Asks a backend who the clients of one shard are, as Centrifugo's connect proxy does. Confined to the shard's loop.
 /// Source: https://centrifugal.dev/docs/server/proxy#connect-proxy
-package final class BackendAuthority: ClientAuthority {
+package final class BackendAuthorizer: ClientAuthorizer {
     /// The names of the fields that the backend gets, in lower case.
     package struct Fields: Sendable {
         /// From the request for the WebSocket.
@@ -45,7 +45,7 @@ package final class BackendAuthority: ClientAuthority {
     }
 
     /// How long clients wait for the backend. SDKs give up after 5 s.
-    private static let patience = Interval.seconds(3)
+    private static let timeout = Interval.seconds(3)
 
     private let client: HTTPClient
     private let fields: Fields
@@ -64,9 +64,9 @@ package final class BackendAuthority: ClientAuthority {
         self.client.send(
             "POST",
             headers: fields.chosen(of: client) + [(name: "Content-Type", value: "application/json")],
-            body: BackendAuthority.question(client),
-            timeout: BackendAuthority.patience
-        ) { done(BackendAuthority.read($0, since: asked)) }
+            body: BackendAuthorizer.question(client),
+            timeout: BackendAuthorizer.timeout
+        ) { done(BackendAuthorizer.read($0, since: asked)) }
     }
 
     /// Returns the body of the request.

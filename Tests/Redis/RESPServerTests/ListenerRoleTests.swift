@@ -4,7 +4,7 @@ import RESPServer
 import Testing
 
 @Suite("Faces", .ownThread)
-struct FaceTests {
+struct ListenerRoleTests {
     /// Three nodes, of which the first is this one.
     static func topology(owners: [Int?]) -> RESPTopology {
         let nodes = (0..<3).map { number in
@@ -32,7 +32,7 @@ struct FaceTests {
         let server = try await LocalRESPServer.start(keyPartitions: 3, faces: [.cluster])
         let client = try RESPClient(server)
         #expect(client("CLUSTER SLOTS").hasPrefix("-CLUSTERDOWN"))
-        server.node.setTopology(FaceTests.topology(owners: [0, 1, nil]))
+        server.node.setTopology(ListenerRoleTests.topology(owners: [0, 1, nil]))
         let me = String(repeating: "0", count: 40)
         #expect(client("CLUSTER MYID") == me)
         #expect(client("CLUSTER KEYSLOT {a}b") == client("CLUSTER KEYSLOT a"))
@@ -75,11 +75,11 @@ struct FaceTests {
     @Test("CLUSTER KEYSLOT is CRC16 modulo 16384, and keys of one {tag} share a slot")
     func slots() async throws {
         let server = try await LocalRESPServer.start(keyPartitions: 3, faces: [.cluster], proxiesKeys: true)
-        server.node.setTopology(FaceTests.topology(owners: [0, 1, 2]))
+        server.node.setTopology(ListenerRoleTests.topology(owners: [0, 1, 2]))
         let client = try RESPClient(server)
-        #expect(FaceTests.crc16(Array("123456789".utf8)) == 0x31C3, "the specification's own check value")
+        #expect(ListenerRoleTests.crc16(Array("123456789".utf8)) == 0x31C3, "the specification's own check value")
         func slot(_ key: [UInt8]) -> String { client.call([Array("CLUSTER".utf8), Array("KEYSLOT".utf8), key]) }
-        func expected(_ hashed: [UInt8]) -> String { ":\(FaceTests.crc16(hashed) % 16384)" }
+        func expected(_ hashed: [UInt8]) -> String { ":\(ListenerRoleTests.crc16(hashed) % 16384)" }
         for number in 0..<300 {
             let key = (0..<(number % 41)).map { UInt8(truncatingIfNeeded: $0 &* 89 &+ number &* 7) }
                 .map { $0 == UInt8(ascii: "{") ? 0 : $0 }
@@ -106,7 +106,7 @@ struct FaceTests {
             faces: [.cluster, .standalone],
             proxiesKeys: true
         )
-        server.node.setTopology(FaceTests.topology(owners: [1, 1, 2]))
+        server.node.setTopology(ListenerRoleTests.topology(owners: [1, 1, 2]))
         let client = try RESPClient(server)
         for number in 0..<100 { #expect(client("SET k\(number) \(number)") == "OK") }
         #expect(client("DBSIZE") == ":100")
@@ -137,7 +137,7 @@ struct FaceTests {
     func replica() async throws {
         let server = try await LocalRESPServer.start(faces: [.cluster, .standalone])
         let (client, plain) = (try RESPClient(server), try RESPClient(server.port(1)))
-        server.node.setTopology(FaceTests.topology(owners: [1]))
+        server.node.setTopology(ListenerRoleTests.topology(owners: [1]))
         server.node.setReplication(RESPReplication(offset: 77))
         #expect(plain("SET b 1") == "OK")
         #expect(client("GET b") == "-MOVED 3300 10.0.0.2:6479")
@@ -169,7 +169,7 @@ struct FaceTests {
         #expect(plain("INFO replication").contains("role:master\r\nconnected_slaves:2\r\nmaster_failover_state"))
 
         // The owner knows how far the others are.
-        server.node.setTopology(FaceTests.topology(owners: [0]))
+        server.node.setTopology(ListenerRoleTests.topology(owners: [0]))
         let second = RESPReplication.Replica(id: String(repeating: "1", count: 40), offset: 70, lag: 3)
         server.node.setReplication(RESPReplication(offset: 78, replicas: [second]))
         #expect(client("ROLE") == "[master :78 [[10.0.0.2 6479 70] [10.0.0.3 6479 0]]]")
@@ -188,7 +188,7 @@ struct FaceTests {
         let (client, sentinel, plain) = (
             try RESPClient(server), try RESPClient(server.port(1)), try RESPClient(server.port(2))
         )
-        server.node.setTopology(FaceTests.topology(owners: [1]))
+        server.node.setTopology(ListenerRoleTests.topology(owners: [1]))
         #expect(sentinel("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster") == "[10.0.0.2 6379]")
         #expect(sentinel("SENTINEL REPLICAS mymaster").hasPrefix("[[name 10.0.0.1:7379 ip 10.0.0.1 port 7379 "))
         #expect(plain("SET a 1") == "OK")
@@ -201,9 +201,9 @@ struct FaceTests {
         }
         #expect(client("SELECT 3") == "OK")
         // Nobody owns the keys for a while, and then this node.
-        server.node.setTopology(FaceTests.topology(owners: [nil]))
+        server.node.setTopology(ListenerRoleTests.topology(owners: [nil]))
         #expect(client("ROLE") == "[slave 10.0.0.2 :6379 connect :0]")
-        server.node.setTopology(FaceTests.topology(owners: [0]))
+        server.node.setTopology(ListenerRoleTests.topology(owners: [0]))
         #expect(client("ROLE") == "[slave 10.0.0.1 :6379 connected :0]")
         #expect(client("SET a 2") == "-READONLY You can't write against a read only replica.")
         await server.stop()
@@ -237,21 +237,21 @@ struct FaceTests {
     func onePicture(replicaPortOffset: Int) async throws {
         var settings = RESPSettings()
         settings.replicaPortOffset = replicaPortOffset
-        let faces: [(face: RESPFace, port: Int)] = [
+        let faces: [(listenerRole: RESPListenerKind, port: Int)] = [
             (.standalone, 6379), (.replica, 7379), (.cluster, 6479), (.sentinel, 26379),
         ]
         var servers: [LocalRESPServer] = []
         var clients: [String: RESPClient] = [:]
         for number in 0..<3 {
-            let server = try await LocalRESPServer.start(settings: settings, faces: faces.map(\.face))
+            let server = try await LocalRESPServer.start(settings: settings, faces: faces.map(\.listenerRole))
             servers.append(server)
-            for (row, face) in faces.enumerated() where face.face != .replica || replicaPortOffset > 0 {
-                clients["10.0.0.\(number + 1):\(face.port)"] = try RESPClient(server.port(row))
+            for (row, listenerRole) in faces.enumerated() where listenerRole.listenerRole != .replica || replicaPortOffset > 0 {
+                clients["10.0.0.\(number + 1):\(listenerRole.port)"] = try RESPClient(server.port(row))
             }
         }
         for owner in 0..<3 {
             for (number, server) in servers.enumerated() {
-                var topology = FaceTests.topology(owners: [owner])
+                var topology = ListenerRoleTests.topology(owners: [owner])
                 topology.me = number
                 server.node.setTopology(topology)
             }
@@ -316,7 +316,7 @@ struct FaceTests {
     func failover() async throws {
         let server = try await LocalRESPServer.start(keyPartitions: 3, faces: [.cluster, .sentinel])
         try await server.onLoop { broker, _ in broker.replicas = 2 }
-        server.node.setTopology(FaceTests.topology(owners: [1, 0, 0]))
+        server.node.setTopology(ListenerRoleTests.topology(owners: [1, 0, 0]))
         let (cluster, sentinel) = (try RESPClient(server), try RESPClient(server.port(1)))
         #expect(cluster("CLUSTER FAILOVER") == "OK")
         #expect(cluster("CLUSTER FAILOVER TAKEOVER") == "OK")
@@ -331,7 +331,7 @@ struct FaceTests {
     @Test("The Sentinel face names the owner and tells of a new one")
     func sentinel() async throws {
         let server = try await LocalRESPServer.start(faces: [.sentinel])
-        server.node.setTopology(FaceTests.topology(owners: [0]))
+        server.node.setTopology(ListenerRoleTests.topology(owners: [0]))
         let (client, listener) = (try RESPClient(server), try RESPClient(server))
         #expect(client("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster") == "[10.0.0.1 6379]")
         #expect(client("SENTINEL GET-PRIMARY-ADDR-BY-NAME mymaster") == "[10.0.0.1 6379]")
@@ -348,15 +348,15 @@ struct FaceTests {
         #expect(client("HELLO 2").contains("mode sentinel modules"))
         #expect(listener("SUBSCRIBE +switch-master") == "[subscribe +switch-master :1]")
         #expect(listener("PSUBSCRIBE *") == "[psubscribe * :2]")
-        server.node.setTopology(FaceTests.topology(owners: [1]))
+        server.node.setTopology(ListenerRoleTests.topology(owners: [1]))
         #expect(listener.reply() == "[message +switch-master mymaster 10.0.0.1 6379 10.0.0.2 6379]")
         #expect(listener.reply() == "[pmessage * +switch-master mymaster 10.0.0.1 6379 10.0.0.2 6379]")
         #expect(client("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster") == "[10.0.0.2 6379]")
         // Nobody has the keys for a while; then the former owner again, or another one.
-        server.node.setTopology(FaceTests.topology(owners: [nil]))
-        server.node.setTopology(FaceTests.topology(owners: [1]))
-        server.node.setTopology(FaceTests.topology(owners: [nil]))
-        server.node.setTopology(FaceTests.topology(owners: [2]))
+        server.node.setTopology(ListenerRoleTests.topology(owners: [nil]))
+        server.node.setTopology(ListenerRoleTests.topology(owners: [1]))
+        server.node.setTopology(ListenerRoleTests.topology(owners: [nil]))
+        server.node.setTopology(ListenerRoleTests.topology(owners: [2]))
         #expect(listener.reply() == "[message +switch-master mymaster 10.0.0.2 6379 10.0.0.3 6379]")
         #expect(listener.reply() == "[pmessage * +switch-master mymaster 10.0.0.2 6379 10.0.0.3 6379]")
         await server.stop()

@@ -6,14 +6,14 @@ import Primitives
 ///
 /// Bytes: version u8 = 1, time varint (ms since 1970), random seed u64, then the commands, each with a tag u8 and a
 /// body.
-package struct KeyBatchWriter {
+package struct KeyEntryWriter {
     package static let version: UInt8 = 1
     package private(set) var writer: ByteWriter
     package private(set) var count = 0
 
     enum Tag: UInt8 {
         /// A unit of a relay.
-        case unit = 1
+        case batch = 1
         /// The partition's first command, with the seed of its hash tables.
         case begin = 2
         /// Removes keys past their deadlines, and ends waits that have timed out.
@@ -36,7 +36,7 @@ package struct KeyBatchWriter {
 
     package init(timestamp: Timestamp, chance: UInt64) {
         writer = ByteWriter(capacity: 512)
-        writer.write(KeyBatchWriter.version)
+        writer.write(KeyEntryWriter.version)
         writer.writeVarint(timestamp)
         writer.write(chance)
     }
@@ -47,17 +47,17 @@ package struct KeyBatchWriter {
 
     /// Adds the unit with number `sequence` of the relay's stream. The relay has seen the results of all units below
     /// `acknowledgedBelow`.
-    package mutating func unit(
+    package mutating func batch(
         relay: RelayID,
         sequence: UInt64,
         acknowledgedBelow: UInt64,
-        _ unit: ArraySlice<UInt8>
+        _ batch: ArraySlice<UInt8>
     ) {
-        begin(.unit)
+        begin(.batch)
         writer.write(relay.rawValue)
         writer.writeVarint(sequence)
         writer.writeVarint(acknowledgedBelow)
-        writer.writeBytes(unit)
+        writer.writeBytes(batch)
     }
 
     package mutating func begin(seed: UInt64) {
@@ -105,7 +105,7 @@ package struct KeyBatchWriter {
     }
 }
 
-extension KeyBatchWriter {
+extension KeyEntryWriter {
     /// Replaces the time of an entry that is not in the log yet.
     package static func setTime(_ time: Timestamp, of entry: inout [UInt8]) {
         let (former, end) = entry.withUnsafeBytes { bytes in
@@ -122,11 +122,11 @@ extension KeyBatchWriter {
     /// Cuts an entry at the end of a unit. Returns the rest as an entry whose time is still to be set.
     package static func split(_ entry: inout [UInt8], at length: Int, chance: UInt64) -> [UInt8] {
         defer { entry = Array(entry[..<length]) }
-        return KeyBatchWriter(timestamp: 0, chance: chance).bytes + entry[length...]
+        return KeyEntryWriter(timestamp: 0, chance: chance).bytes + entry[length...]
     }
 
     /// Visits the units of an entry, each with the position of its end.
-    static func forEachUnit(
+    static func forEachBatch(
         in entry: UnsafeRawBufferPointer,
         _ visit: (UnsafeRawBufferPointer, _ end: Int) -> Void
     ) throws(DecodeError) {
@@ -137,8 +137,8 @@ extension KeyBatchWriter {
         _ = (try reader.readByte(), try reader.readVarint(), try reader.read(UInt64.self))
         while !reader.isAtEnd {
             switch Tag(rawValue: try reader.readByte()) {
-            case .unit:
-                _ = try KeyPartition.readUnitHead(&reader)
+            case .batch:
+                _ = try KeyPartition.readBatchHead(&reader)
                 visit(try readBytes(), reader.position)
             case .begin: _ = try reader.read(UInt64.self)
             case .expire, .housekeeping, .takeOver: break

@@ -3,9 +3,9 @@ import Glibc
 import Primitives
 import Testing
 
-@Suite struct MemoryRoomTests {
+@Suite struct MemoryHeadroomTests {
     private func isShort(_ free: UInt64, resident: UInt64, keyspace: UInt64 = 0, isStill: Bool = false) -> Bool {
-        MemoryRoom(free: free << 20, resident: resident << 20)
+        MemoryHeadroom(free: free << 20, resident: resident << 20)
             .isShort(isStill: isStill, largestKeyspace: keyspace << 20)
     }
 
@@ -29,10 +29,10 @@ import Testing
     }
 
     @Test("the less memory is left, the sooner somebody looks again")
-    func patience() {
-        #expect(MemoryRoom(free: 200 << 20, resident: 0).patience == .milliseconds(200))
-        #expect(MemoryRoom(free: .max, resident: 0).patience == .seconds(1))
-        #expect(MemoryRoom(free: 0, resident: 0).patience == .milliseconds(50))
+    func timeout() {
+        #expect(MemoryHeadroom(free: 200 << 20, resident: 0).timeout == .milliseconds(200))
+        #expect(MemoryHeadroom(free: .max, resident: 0).timeout == .seconds(1))
+        #expect(MemoryHeadroom(free: 0, resident: 0).timeout == .milliseconds(50))
     }
 
     @Test(
@@ -81,7 +81,7 @@ import Testing
         try write("proc/self", "status", "Name:\tvencejo\nVmSize:\t 2000000 kB\nVmRSS:\t  300000 kB")
         try write("proc/self", "cgroup", group)
         for (name, text) in files { try write("sys/fs/cgroup" + folder, name, text) }
-        let room = MemoryRoom.look(root: root, addressSpace: addressSpace)
-        #expect(room == MemoryRoom(free: expected, resident: 307_200_000))
+        let room = MemoryHeadroom.look(root: root, addressSpace: addressSpace)
+        #expect(room == MemoryHeadroom(free: expected, resident: 307_200_000))
     }
 }

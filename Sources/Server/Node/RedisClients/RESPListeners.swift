@@ -8,24 +8,24 @@ import RESPServer
 
 /// The ports on which a node listens for Redis clients: one each for the standalone server, the cluster, the Sentinel
 /// and the replica.
-struct ShimListeners: Sendable {
+struct RESPListeners: Sendable {
     private let shards: [RESPShard]
     private var listeners: [Listener] = []
 
     private init(_ shards: [RESPShard]) { self.shards = shards }
 
-    static func open(_ setup: NodeSetup, _ shards: [RESPShard]) async throws -> ShimListeners {
+    static func open(_ setup: NodeSetup, _ shards: [RESPShard]) async throws -> RESPListeners {
         let (configuration, own) = (setup.configuration, setup.own)
-        var all = ShimListeners(shards)
+        var all = RESPListeners(shards)
         guard !shards.isEmpty else { return all }
         for configured in configuration.listeners(of: own) {
-            guard let (face, what) = face(of: configured.kind) else { continue }
+            guard let (listenerRole, what) = listenerRole(of: configured.kind) else { continue }
             let port = configured.port
             let settings = RESPListenerSettings(
-                face: face,
+                listenerRole: listenerRole,
                 port: port,
                 address: own.host,
-                proxiesKeys: face != .cluster || !configuration.resp.clusterRedirects
+                proxiesKeys: listenerRole != .cluster || !configuration.resp.clusterRedirects
             )
             var listener = ListenerSettings(host: setup.host, port: port)
             listener.backlog = configuration.gateway.listenBacklog
@@ -52,7 +52,7 @@ struct ShimListeners: Sendable {
         return all
     }
 
-    private static func face(of kind: NodeListener.Kind) -> (RESPFace, clients: String)? {
+    private static func listenerRole(of kind: NodeListener.Kind) -> (RESPListenerKind, clients: String)? {
         switch kind {
         case .redis: (.standalone, "Redis clients")
         case .redisCluster: (.cluster, "clients of a Redis Cluster")

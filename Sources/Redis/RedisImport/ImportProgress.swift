@@ -3,7 +3,7 @@ import RESP
 
 /// The key in which an import notes how far it is. It is there from the first key that is taken until the import has
 /// ended well, so that an import that was interrupted is recognized.
-package struct ImportMark: Equatable, Sendable {
+package struct ImportProgress: Equatable, Sendable {
     package static let key = Array("vencejo:import".utf8)
 
     /// The address of the server or the path of the file.
@@ -32,7 +32,7 @@ package struct ImportMark: Equatable, Sendable {
     }
 
     /// The command that writes the key.
-    package var command: [[UInt8]] { [Array("SET".utf8), ImportMark.key, Array(text.utf8)] }
+    package var command: [[UInt8]] { [Array("SET".utf8), ImportProgress.key, Array(text.utf8)] }
 }
 
 /// Expiries during an import. A replica of Redis deletes nothing by itself, because the master may still extend the

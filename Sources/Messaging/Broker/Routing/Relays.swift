@@ -5,7 +5,7 @@ import Primitives
 ///
 /// This is a class, because every publish and command looks a relay up, and reading a struct from the context would
 /// copy its three arrays.
-final class RelayTable {
+final class Relays {
     let all: [Relay]
     /// Indexed by partition.
     private let rooms: [RoomRelay?]

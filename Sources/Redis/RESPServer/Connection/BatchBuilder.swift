@@ -2,13 +2,13 @@ import Keys
 import Primitives
 
 /// Commands of one connection that travel to a key partition together.
-struct Unit {
+struct Batch {
     /// Added to the size of each unit, so that the number of small ones in flight is bounded as well.
     static let overhead = 1024
 
-    /// The rows of its commands in the `ServerTable`.
+    /// The rows of its commands in the `CommandRegistry`.
     let rows: [UInt16]
-    /// An encoded `KeyUnit`.
+    /// An encoded `KeyBatch`.
     let bytes: [UInt8]
     let partition: Int
     /// 0 if the unit cannot block.
@@ -19,7 +19,7 @@ struct Unit {
 
     /// The commands as the client has sent them. It decodes the unit, so it is for rare cases.
     var calls: [[[UInt8]]] {
-        let decoded = try? bytes.withUnsafeBytes { raw throws(DecodeError) in try KeyUnit(decoding: raw) }
+        let decoded = try? bytes.withUnsafeBytes { raw throws(DecodeError) in try KeyBatch(decoding: raw) }
         return (decoded?.items ?? []).flatMap { item in
             switch item {
             case .command(_, let arguments): [ScriptCaller.plain(arguments)]
@@ -30,8 +30,8 @@ struct Unit {
 }
 
 /// Gathers commands into a unit. It uses the memory of an earlier unit again, so that a GET allocates nothing here.
-struct UnitBuilder {
-    private var writer: KeyUnitWriter?
+struct BatchBuilder {
+    private var writer: KeyBatchWriter?
     /// The size of what `writer` has. If the getters here called the writer, the optimizer would copy the whole
     /// pipeline for each of them.
     private var size = 0
@@ -49,18 +49,18 @@ struct UnitBuilder {
     var isEmpty: Bool { writer == nil }
 
     /// What the unit will take of the `FlightBudget`.
-    var cost: Int { isEmpty ? 0 : size + Unit.overhead }
+    var cost: Int { isEmpty ? 0 : size + Batch.overhead }
 
     /// Returns true if a command with these arguments needs another unit. One that may block stays alone in its own.
     @inline(__always)
     func isFull(for arguments: [Range<Int>], _ budget: FlightBudget) -> Bool {
-        ticket != 0 || rows.count >= budget.unitCommands || arguments.reduce(size) { $0 + $1.count } >= budget.unitBytes
+        ticket != 0 || rows.count >= budget.batchCommands || arguments.reduce(size) { $0 + $1.count } >= budget.batchBytes
     }
 
     /// `room` is the expected size in bytes.
     mutating func begin(partition: Int, ticket: UInt64, isRESP3: Bool, room: Int) {
         assert(isEmpty, "the last unit was taken")
-        writer = KeyUnitWriter(isRESP3: isRESP3, ticket: ticket, memory: &memory, room: room)
+        writer = KeyBatchWriter(isRESP3: isRESP3, ticket: ticket, memory: &memory, room: room)
         rows.removeAll(keepingCapacity: true)
         self.partition = partition
         self.ticket = ticket
@@ -84,10 +84,10 @@ struct UnitBuilder {
         if writes { isReadOnly = false }
     }
 
-    mutating func take(at now: Instant) -> Unit {
+    mutating func take(at now: Instant) -> Batch {
         var taken: [UInt16] = []
         swap(&taken, &rows)
-        return Unit(
+        return Batch(
             rows: taken,
             bytes: writer.take()!.bytes,
             partition: partition,
@@ -99,10 +99,10 @@ struct UnitBuilder {
 
     /// Keeps the memory of an answered unit for the next one. That of a large unit is not kept, because the connection
     /// may be idle from here on.
-    mutating func recycle(_ unit: Unit) {
+    mutating func recycle(_ batch: Batch) {
         guard isEmpty else { return }
-        rows = unit.rows
-        memory = unit.bytes.capacity > 4096 ? [] : unit.bytes
+        rows = batch.rows
+        memory = batch.bytes.capacity > 4096 ? [] : batch.bytes
     }
 }
 
@@ -114,7 +114,7 @@ struct ScriptRules {
 
 /// A command that still lies in the connection's input. It must not outlive the call that has parsed it.
 struct ParsedCommand {
-    /// Its row in the `ServerTable`.
+    /// Its row in the `CommandRegistry`.
     let row: Int
     /// The input from the beginning of the command on.
     let input: UnsafeRawBufferPointer

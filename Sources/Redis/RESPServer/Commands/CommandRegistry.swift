@@ -1,7 +1,7 @@
 import Keys
 
 /// All commands with their handlers. A command's index in the arrays is its row.
-final class ServerTable: Sendable {
+final class CommandRegistry: Sendable {
     /// What is needed to dispatch a command. It consists of numbers only, whereas `Command` has strings.
     struct Row: Sendable {
         let arity: Int
@@ -70,7 +70,7 @@ final class ServerTable: Sendable {
     /// A hash table with open addressing: the rows by lowercase name; -1: free. Its size is a power of two.
     private let places: [Int32]
 
-    static let all = ServerTable()
+    static let all = CommandRegistry()
 
     private init() {
         var records: [(command: Command, own: ServerCommand?)] = Command.onKeys.map { ($0, nil) }
@@ -89,7 +89,7 @@ final class ServerTable: Sendable {
         var subrows: [Int: Range<Int>] = [:]
         var places = [Int32](repeating: -1, count: 1024)
         for (command, own) in records {
-            var place = Array(command.name.utf8).withUnsafeBytes { ServerTable.hash($0) } & 1023
+            var place = Array(command.name.utf8).withUnsafeBytes { CommandRegistry.hash($0) } & 1023
             while places[place] >= 0 { place = (place + 1) & 1023 }
             places[place] = Int32(commands.count)
             let container = commands.count
@@ -151,10 +151,10 @@ final class ServerTable: Sendable {
     /// Returns the row of a command. The case of the name does not matter.
     func find(_ name: UnsafeRawBufferPointer) -> Int? {
         guard name.count <= 32 else { return nil }
-        var place = ServerTable.hash(name) & 1023
+        var place = CommandRegistry.hash(name) & 1023
         while places[place] >= 0 {
             let row = Int(places[place])
-            if ServerTable.isName(name, names[row]) { return row }
+            if CommandRegistry.isName(name, names[row]) { return row }
             place = (place + 1) & 1023
         }
         return nil
@@ -170,11 +170,11 @@ final class ServerTable: Sendable {
     }
 }
 
-extension ServerTable.Row {
+extension CommandRegistry.Row {
     fileprivate init(_ command: Command, _ own: ServerCommand?) {
         arity = command.arity
         flags = command.flags
-        mayBeSlow = Array(command.name.utf8).withUnsafeBytes(KeyUnit.mayBeSlow)
+        mayBeSlow = Array(command.name.utf8).withUnsafeBytes(KeyBatch.mayBeSlow)
         deadlineArguments =
             switch command.name {
             case "set": 5

@@ -1,7 +1,7 @@
 import DequeModule
 import Primitives
 
-/// Carries out `RoomOrder`s, and publishes scheduled messages.
+/// Carries out `RoomOperation`s, and publishes scheduled messages.
 ///
 /// When a message is due, the owner writes it to the log once more, as a `release`, because histories are read from
 /// there. Whether that becomes a publication is decided when it is applied: the message may have been cancelled or
@@ -10,18 +10,18 @@ extension PartitionState {
     /// How long a message waits if the partition's last place for a room was taken while its release was under way.
     private static let postponement: UInt64 = 1000
 
-    mutating func applyOrder(
-        _ order: RoomOrder,
+    mutating func applyOperation(
+        _ operation: RoomOperation,
         _ relay: RelayID,
         _ sequence: UInt64,
         _ seen: UInt64,
         _ effects: inout [Effect]
     ) {
-        applyOnce(in: order.room, relay, sequence, seen, &effects) { $0.decide(order) }
+        applyOnce(in: operation.room, relay, sequence, seen, &effects) { $0.decide(operation) }
     }
 
-    private mutating func decide(_ order: RoomOrder) -> PublishOutcome {
-        switch order {
+    private mutating func decide(_ operation: RoomOperation) -> PublishOutcome {
+        switch operation {
         case .schedule(let room, let message, let delay): return decide(message, in: room, delay: delay)
         case .cancel(let room, let id):
             guard schedule.remove(id, from: room) != nil else { return .removed(0) }

@@ -4,7 +4,7 @@ import Primitives
 import Sessions
 
 /// Counts the WebSockets of each user, each role and each address at this node.
-package final class ConnectionPlaces: ConnectionQuota {
+package final class ConnectionCounts: ConnectionQuota {
     private enum Owner: Hashable {
         /// IPv6 clients have a whole network, of which this is the first half.
         case network(UInt64)
@@ -14,10 +14,10 @@ package final class ConnectionPlaces: ConnectionQuota {
     }
 
     private final class Place: ConnectionPlace {
-        let places: ConnectionPlaces
+        let places: ConnectionCounts
         let owners: [Owner]
 
-        init(_ places: ConnectionPlaces, _ owners: [Owner]) {
+        init(_ places: ConnectionCounts, _ owners: [Owner]) {
             self.places = places
             self.owners = owners
         }
@@ -50,7 +50,7 @@ package final class ConnectionPlaces: ConnectionQuota {
     package func place(at peer: String, forwarded: [String]) -> (any ConnectionPlace)? {
         guard perAddress > 0,
             let client = ClientAddress.find(peer, forwarded, proxies: proxies).flatMap({ IPAddress($0) })
-        else { return ConnectionPlaces.uncounted }
+        else { return ConnectionCounts.uncounted }
         return enter([(client.isVersion4 ? .address(client) : .network(client.high), perAddress)])
     }
 
@@ -61,7 +61,7 @@ package final class ConnectionPlaces: ConnectionQuota {
         var wanted = roles.connections(of: identity).map { (Owner.role($0.role), $0.limit) }
         let perUser = roles.connectionsPerUser(identity, else: perUser)
         if perUser > 0, !identity.user.isEmpty { wanted.append((.user(identity.user), perUser)) }
-        return wanted.isEmpty ? ConnectionPlaces.uncounted : enter(wanted, leaving: (former as? Place)?.owners ?? [])
+        return wanted.isEmpty ? ConnectionCounts.uncounted : enter(wanted, leaving: (former as? Place)?.owners ?? [])
     }
 
     /// The WebSockets of each role that has limits.

@@ -1,29 +1,29 @@
 import Primitives
 
-/// The last `DiskMark` of each other node, and when they have to be saved.
-package struct PeerMarks: Sendable {
+/// The last `DiskWatermark` of each other node, and when they have to be saved.
+package struct PeerWatermarks: Sendable {
     /// The node that was heard last comes last.
-    private var rows: [(node: NodeID, mark: DiskMark)] = []
+    private var rows: [(node: NodeID, mark: DiskWatermark)] = []
     private var isChanged = false
     private var nextSave = Instant.zero
 
     /// Beyond that, the nodes that have been silent for the longest time are forgotten.
     private static let nodesMax = 1024
-    /// Images of two machines that are further apart than this and `DiskMark.interval` show that one is older.
+    /// Images of two machines that are further apart than this and `DiskWatermark.interval` show that one is older.
     package static let saveInterval = Interval.seconds(1)
     private static let format: UInt8 = 1
 
     package init() {}
 
-    package subscript(node: NodeID) -> DiskMark? { rows.first { $0.node == node }?.mark }
+    package subscript(node: NodeID) -> DiskWatermark? { rows.first { $0.node == node }?.mark }
 
     /// A lower mark replaces a higher one, too: a node only tells its own after it has been told the one that is kept
     /// here.
-    package mutating func hear(_ mark: DiskMark, from node: NodeID) {
+    package mutating func hear(_ mark: DiskWatermark, from node: NodeID) {
         guard self[node] != mark else { return }
         rows.removeAll { $0.node == node }
         rows.append((node, mark))
-        if rows.count > PeerMarks.nodesMax { rows.removeFirst() }
+        if rows.count > PeerWatermarks.nodesMax { rows.removeFirst() }
         isChanged = true
     }
 
@@ -33,9 +33,9 @@ package struct PeerMarks: Sendable {
     package mutating func takeUnsaved(at now: Instant?) -> [UInt8]? {
         guard isChanged, now ?? nextSave >= nextSave else { return nil }
         isChanged = false
-        if let now { nextSave = now + PeerMarks.saveInterval }
+        if let now { nextSave = now + PeerWatermarks.saveInterval }
         var writer = ByteWriter()
-        writer.write(PeerMarks.format)
+        writer.write(PeerWatermarks.format)
         writer.writeVarint(UInt64(rows.count))
         for row in rows {
             writer.write(row.node.rawValue)
@@ -46,11 +46,11 @@ package struct PeerMarks: Sendable {
 
     /// Unreadable bytes give no marks: the other members have their own, and each node tells its mark again.
     package init(decoding bytes: [UInt8]) {
-        let read = try? bytes.withUnsafeBytes { raw -> [(node: NodeID, mark: DiskMark)] in
+        let read = try? bytes.withUnsafeBytes { raw -> [(node: NodeID, mark: DiskWatermark)] in
             var reader = ByteReader(raw)
-            guard try reader.readByte() == PeerMarks.format else { return [] }
-            return try (0..<reader.readCount(limit: PeerMarks.nodesMax, "marks")).map { _ in
-                (node: NodeID(try reader.read(UInt64.self)), mark: try DiskMark(from: &reader))
+            guard try reader.readByte() == PeerWatermarks.format else { return [] }
+            return try (0..<reader.readCount(limit: PeerWatermarks.nodesMax, "marks")).map { _ in
+                (node: NodeID(try reader.read(UInt64.self)), mark: try DiskWatermark(from: &reader))
             }
         }
         rows = read ?? []

@@ -5,7 +5,7 @@ import Primitives
 /// To find a row in a large table takes about as long as all the rest of a publish, and most changes are decided
 /// without it. They wait in a *backlog*, and are entered together, usually after their answers have been sent.
 /// Whatever reads a table enters them first, so nothing depends on how long they have waited.
-struct RoomTables: Sendable {
+struct KeyedRoomTables: Sendable {
     /// So many rows are looked up together. More would push each other out of the nearest cache.
     private static let step = 32
     /// The most bytes of the rows in the backlog.
@@ -65,8 +65,8 @@ struct RoomTables: Sendable {
         _ slot: Int
     ) -> Bool {
         let size = body.count + TableRow.overheadMax
-        guard size <= RoomTables.backlogBytes else { return false }
-        if backlogEnd + size > RoomTables.backlogBytes { catchUp() }
+        guard size <= KeyedRoomTables.backlogBytes else { return false }
+        if backlogEnd + size > KeyedRoomTables.backlogBytes { catchUp() }
         let start = backlogEnd
         if memory.count < start + size { memory += repeatElement(0, count: max(size, memory.count)) }
         let row = memory.withUnsafeMutableBytes { NewRow(body, offset, timestamp, timeToLive, into: $0, at: start) }
@@ -81,7 +81,7 @@ struct RoomTables: Sendable {
 
     /// Enters the oldest rows of the backlog. This takes some microseconds.
     mutating func enterSome() {
-        let limit = min(entered + RoomTables.step, backlog.count)
+        let limit = min(entered + KeyedRoomTables.step, backlog.count)
         var rows: [NewRow] = []
         swap(&rows, &backlog)
         while entered < limit {

@@ -3,7 +3,7 @@ import ClientProtocol
 import WebSocket
 
 /// Somebody outside who says who a client is, such as a backend that knows its cookies. Confined to the edge's thread.
-package protocol ClientAuthority: AnyObject {
+package protocol ClientAuthorizer: AnyObject {
     /// `done` is called once, later.
     func identify(_ client: UnknownClient, _ done: @escaping (Result<TokenClaims, ConnectRefusal>) -> Void)
 }

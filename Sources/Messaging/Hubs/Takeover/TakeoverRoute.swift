@@ -16,7 +16,7 @@ package enum RoomRoute: Equatable, Sendable {
 ///
 /// Nodes do not change their route at the same instant. A best-effort room is therefore registered on both sides, and
 /// hears each message on the side that its publisher has chosen.
-struct Detour {
+struct TakeoverRoute {
     /// What to do with a request.
     enum Step {
         case toRelay(RoomRequest, PartitionID)
@@ -64,7 +64,7 @@ struct Detour {
             return .answer(.received(token, .failure(route == .undecided ? .noQuorum : .refusedByRedis(reason))))
         case .publish, .fetch:
             if route == .redis { return .toRedis(request) }
-            guard held.count < Detour.heldMax else { return Detour.refusal(of: request, .busy) }
+            guard held.count < TakeoverRoute.heldMax else { return TakeoverRoute.refusal(of: request, .busy) }
             held.append((request, partition, deadline))
             return nil
         case .acknowledge(_, let update, _):
@@ -92,7 +92,7 @@ struct Detour {
         var steps: [Step] = []
         while let first = held.first, first.deadline <= now {
             held.removeFirst()
-            steps.append(Detour.refusal(of: first.request, .noQuorum))
+            steps.append(TakeoverRoute.refusal(of: first.request, .noQuorum))
         }
         return steps
     }

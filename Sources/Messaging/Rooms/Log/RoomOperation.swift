@@ -2,7 +2,7 @@ import Primitives
 
 /// A change of a stored room that is no publish. It travels to the log like one, and so takes effect once, whatever
 /// fails on the way. Since feature level 3.
-package enum RoomOrder: Equatable, Sendable {
+package enum RoomOperation: Equatable, Sendable {
     /// Keeps a message until `message.due`, and for at least `delay` milliseconds of the log's time. It replaces one
     /// with the same id. The outcome is `scheduled`, or `duplicate` if the room knows its idempotency key.
     case schedule(RoomName, ScheduledMessage, delay: UInt64)
@@ -37,7 +37,7 @@ package enum RoomOrder: Equatable, Sendable {
                 guard let change = try? PublishCommand(decoding: raw, of: command) else { return false }
                 return change.terms != nil && MessageBody.isRemoval(change.body)
             }
-            switch try? RoomOrder(decoding: raw) {
+            switch try? RoomOperation(decoding: raw) {
             case .cancel, .clear, .clearTable: return true
             default: return false
             }

@@ -11,7 +11,7 @@ import Primitives
 /// links are up. As long as the node runs, it decides who gets a link.
 ///
 /// Confined to shard 0's loop.
-final class Lobby: @unchecked Sendable {
+final class Bootstrap: @unchecked Sendable {
     private var search: ClusterSearch
     /// Nil while the node does not belong to a cluster.
     private var members: MemberList?
@@ -99,7 +99,7 @@ final class Lobby: @unchecked Sendable {
     private func keep(_ message: PeerMessage, from node: NodeID) {
         switch message {
         case .copies, .standing:
-            if kept.count == Lobby.keptMax { kept.removeFirst() }
+            if kept.count == Bootstrap.keptMax { kept.removeFirst() }
             kept.append((node, message))
         case .adminRequest(let token, _):
             links?.send(to: node, .adminReply(token: token, AdminReply(refusing: 503, excuse, by: name)))
@@ -124,9 +124,9 @@ final class Lobby: @unchecked Sendable {
     }
 }
 
-extension Lobby: MeshWitness {
+extension Bootstrap: MeshWitness {
     func hear(_ mark: [UInt8], from node: NodeID) {
-        if let mark = DiskMark(decoding: mark) { storage.marks.hear(mark, from: node) }
+        if let mark = DiskWatermark(decoding: mark) { storage.marks.hear(mark, from: node) }
     }
 
     func mark(of node: NodeID) -> [UInt8] { storage.marks.mark(of: node)?.encoded ?? [] }
@@ -134,7 +134,7 @@ extension Lobby: MeshWitness {
     func objection(toOwn mark: [UInt8], knownBy peer: String) -> String? {
         // Below feature level 3, replicas cannot be in doubt.
         guard farewell == nil, storage.members?.featureLevel ?? 1 >= 3,
-            let lack = DiskMark(decoding: mark).flatMap(storage.marks.compare)
+            let lack = DiskWatermark(decoding: mark).flatMap(storage.marks.compare)
         else { return farewell }
         let reason = "\(peer) knows that the disk of \(name) went back in time: \(lack)"
         if hasEntered, search.loss == nil { endInDoubt(reason) } else { search.wentBack(reason) }

@@ -3,7 +3,7 @@ import Primitives
 
 /// How much more memory the process may take before something ends it: the machine, its container or service, or
 /// `ulimit -v`.
-package struct MemoryRoom: Equatable, Sendable {
+package struct MemoryHeadroom: Equatable, Sendable {
     package var free: UInt64
     /// What the process has.
     package var resident: UInt64
@@ -26,11 +26,11 @@ package struct MemoryRoom: Equatable, Sendable {
     }
 
     /// How long until somebody should look again. No node fills more than a gigabyte in a second.
-    package var patience: Interval { .milliseconds(min(max(50, free >> 20), 1000)) }
+    package var timeout: Interval { .milliseconds(min(max(50, free >> 20), 1000)) }
 
     /// `root` is the directory that contains `proc` and `sys`. `addressSpace` is the soft limit of `ulimit -v` in
     /// bytes.
-    package static func look(root: String = "", addressSpace: UInt64? = limit()) -> MemoryRoom {
+    package static func look(root: String = "", addressSpace: UInt64? = limit()) -> MemoryHeadroom {
         let status = fields(of: root + "/proc/self/status")
         var free = (fields(of: root + "/proc/meminfo")["MemAvailable"] ?? .max >> 10) << 10
         if let addressSpace, let size = status["VmSize"] {
@@ -39,7 +39,7 @@ package struct MemoryRoom: Equatable, Sendable {
         for group in SystemFiles.controlGroups(root: root) {
             if let left = room(of: group, root) { free = min(free, left) }
         }
-        return MemoryRoom(free: free, resident: (status["VmRSS"] ?? 0) << 10)
+        return MemoryHeadroom(free: free, resident: (status["VmRSS"] ?? 0) << 10)
     }
 
     /// All the memory that the process may have, whatever is in use at the moment.

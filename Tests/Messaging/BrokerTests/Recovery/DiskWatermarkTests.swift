@@ -4,9 +4,9 @@ import Testing
 @testable import Broker
 
 /// How a node learns from the memory of others that its disk went back in time.
-@Suite struct DiskMarkTests {
-    private func mark(_ start: UInt64, _ record: UInt64, random: UInt64 = 7) -> DiskMark {
-        DiskMark(incarnation: start << 32 | random, record: record)
+@Suite struct DiskWatermarkTests {
+    private func mark(_ start: UInt64, _ record: UInt64, random: UInt64 = 7) -> DiskWatermark {
+        DiskWatermark(incarnation: start << 32 | random, record: record)
     }
 
     private func reopened(_ history: StartHistory) throws -> StartHistory {
@@ -63,15 +63,15 @@ import Testing
     @Test("marks of peers are saved once a second at most, and only if there is news")
     func saving() throws {
         let now = Instant(nanoseconds: 1_000_000_000)
-        var marks = PeerMarks()
+        var marks = PeerWatermarks()
         #expect(marks.takeUnsaved(at: now) == nil)
         marks.hear(mark(1, 10), from: NodeID(2))
         #expect(marks.takeUnsaved(at: now) != nil)
         marks.hear(mark(1, 20), from: NodeID(2))
         #expect(marks.takeUnsaved(at: now + .milliseconds(900)) == nil)
         let saved = marks.takeUnsaved(at: now + .seconds(1)) ?? []
-        #expect(PeerMarks(decoding: saved)[NodeID(2)] == mark(1, 20))
-        #expect(PeerMarks(decoding: saved.dropLast())[NodeID(2)] == nil)
+        #expect(PeerWatermarks(decoding: saved)[NodeID(2)] == mark(1, 20))
+        #expect(PeerWatermarks(decoding: saved.dropLast())[NodeID(2)] == nil)
         marks.hear(mark(1, 20), from: NodeID(2))
         #expect(marks.takeUnsaved(at: now + .seconds(60)) == nil)
     }
