@@ -198,7 +198,7 @@ package final class Broker: PeerMessageRouter {
             if now - nextRaftTick > settings.raftTick * 4 { nextRaftTick = now }
             for replica in context.replicas.all {
                 replica.raft.holdsBack = holdsBack(replica)
-                replica.raft.takesLeases = featureLevel >= 3
+                replica.raft.takesLeases = featureLevel >= FeatureLevel.readLeases
                 if replica.raft.leader == nil { replica.raft.excused = formerVoters(of: replica) }
                 replica.raft.tick()
                 replica.mark()
@@ -206,8 +206,8 @@ package final class Broker: PeerMessageRouter {
             settleDoubt()
             tellDoubtful()
         }
-        hub.supportsOperations = featureLevel >= 3
-        hub.tracksAuthorsAndAttempts = featureLevel >= 4
+        hub.supportsOperations = featureLevel >= FeatureLevel.roomOperations
+        hub.tracksAuthorsAndAttempts = featureLevel >= FeatureLevel.messageIdentity
         while let (number, result) = hub.ownReads.popLast() {
             for mirror in context.mirrors { mirror.take(result, to: number) }
         }

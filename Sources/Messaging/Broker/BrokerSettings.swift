@@ -195,9 +195,9 @@ package struct BrokerSettings: Sendable {
     /// False for a node that only shows what a backup contains. Its scheduled messages and its tables stay as they are.
     package var publishesByItself = true
     /// The highest feature level that this program supports.
-    package var featureLevel = BrokerSettings.supportedFeatureLevel
+    package var featureLevel = FeatureLevel.newest
     /// The feature level that the cluster had agreed on when this node last ran.
-    package var agreedFeatureLevel: UInt16 = 1
+    package var agreedFeatureLevel: UInt16 = FeatureLevel.initial
     package var seed: UInt64
     /// PLANTED BUG: the simulator uses it to prove that it finds bugs. Never set elsewhere.
     package var planted: PlantedBug?
@@ -206,15 +206,6 @@ package struct BrokerSettings: Sendable {
     /// try a new release, because older programs can no longer join once it is raised.
     package var highestFeatureLevel = UInt16.max
 
-    /// The feature level of this program. A format, message or rule of apply that older programs do not know gets the
-    /// next number. It is used once `ControlState.featureLevel` has reached that number.
-    ///
-    /// - 1: the formats of version 0.1.0.
-    /// - 2: rooms end, messages are moved within the log, and nodes pass on commands and exchange their clock readings.
-    /// - 3: replicas that may lack something tell so when they vote, nodes report which copies are missing, the
-    ///   cluster agrees on the settings that have to be the same everywhere, owners know who is in their rooms,
-    ///   messages can be scheduled, and owners read by a lease.
-    package static let supportedFeatureLevel: UInt16 = 4
 
     package enum KeyAck: Sendable {
         /// After a majority has it.

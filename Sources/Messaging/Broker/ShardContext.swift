@@ -83,11 +83,11 @@ final class ShardContext {
         hub = Hub(settings: settings.hub, now: now)
         hub.backlog = Backlog(limit: Backlog.Amount(commands: settings.pendingPublishes, bytes: settings.pendingBytes))
         // A publish that is retried before the first tick needs its author, or its idempotency key is not found.
-        hub.tracksAuthorsAndAttempts = settings.agreedFeatureLevel >= 4
+        hub.tracksAuthorsAndAttempts = settings.agreedFeatureLevel >= FeatureLevel.messageIdentity
         random = Xoshiro256(seed: settings.seed)
         busyNames = BusyNames(seed: ~settings.seed)
         // Older members do not understand such votes.
-        doubt = settings.agreedFeatureLevel >= 3 ? settings.doubt : .none
+        doubt = settings.agreedFeatureLevel >= FeatureLevel.doubtfulVotes ? settings.doubt : .none
         peers = settings.nodes.filter { $0.id != settings.node }.map { Peer(id: $0.id) }
     }
 
@@ -244,7 +244,7 @@ final class ShardContext {
     private func hasRoom(_ node: NodeID) -> Bool {
         guard node != settings.node else { return disk != .full }
         // Before feature level 2, a node with a full disk only reports that it takes no leadership.
-        return peers.contains { $0.id == node && $0.hasRoom && ($0.mayLead || control.featureLevel >= 2) }
+        return peers.contains { $0.id == node && $0.hasRoom && ($0.mayLead || control.featureLevel >= FeatureLevel.pulses) }
     }
 }
 

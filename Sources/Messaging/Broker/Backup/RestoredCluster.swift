@@ -57,7 +57,7 @@ package struct RestoredCluster: Sendable {
             placement: PlacementTable(epoch: 1, replicas: replicas)
         )
         _ = control.apply(first)
-        _ = control.apply(.setFeatureLevel(BrokerSettings.supportedFeatureLevel))
+        _ = control.apply(.setFeatureLevel(FeatureLevel.newest))
         let row = ClusterRecords.Change.Row(name: Takeover.name, value: Takeover().encoded)
         _ = control.apply(.write(ClusterRecords.Change(revision: 0, rows: [row])))
         self.control = control

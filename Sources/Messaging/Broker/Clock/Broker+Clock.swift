@@ -6,7 +6,7 @@ import Raft
 /// Once a second, nodes exchange pulses, which carry their clock readings and whether their disks have room.
 extension Broker {
     /// Peers understand pulses from feature level 2 on.
-    private var tellsPulses: Bool { control.featureLevel >= 2 }
+    private var tellsPulses: Bool { control.featureLevel >= FeatureLevel.pulses }
 
     /// Milliseconds. A larger skew of this node's clock is reported. The clock counts as right again below half of
     /// this.
@@ -37,7 +37,7 @@ extension Broker {
             echo: asks ? .zero : peer.pulse?.sent ?? .zero,
             held: peer.pulse.map { now - $0.at } ?? .zero,
             hasRoom: context.disk != .full,
-            isShortOfMemory: control.featureLevel >= 3 && context.isShortOfMemory
+            isShortOfMemory: control.featureLevel >= FeatureLevel.memoryReports && context.isShortOfMemory
         )
         outbox.peers.append(Envelope(peer.id, .pulse(pulse)))
     }

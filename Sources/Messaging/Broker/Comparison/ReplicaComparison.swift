@@ -66,7 +66,7 @@ package final class ReplicaComparison {
     /// to be damaged.
     func tick() -> [Replica] {
         let damaged = context.replicas.all.filter { findsDamage(in: $0) }
-        guard context.control.featureLevel >= 3 else { return damaged }
+        guard context.control.featureLevel >= FeatureLevel.replicaComparison else { return damaged }
         var due: [Replica] = []
         var free = ReplicaComparison.atOnce
         for replica in context.replicas.all {

@@ -18,7 +18,7 @@ final class ReplicaCount {
     }
 
     /// Peers understand the numbers from feature level 3 on.
-    private var isCounted: Bool { context.control.featureLevel >= 3 }
+    private var isCounted: Bool { context.control.featureLevel >= FeatureLevel.replicaCounts }
 
     // MARK: Leaders
 

@@ -66,6 +66,6 @@ extension KeyOwner {
     /// Returns the agreed categories if the log has others, and all replicas know what they are.
     func categories(forLevel level: UInt16) -> KeyCategories? {
         let categories = context.shared.keyCategories
-        return level >= 2 && categories != state.keyspace.categories ? categories : nil
+        return level >= FeatureLevel.keyCategories && categories != state.keyspace.categories ? categories : nil
     }
 }

@@ -318,7 +318,7 @@ final class KeyOwner: Owner {
     override func tellEffects() { tell(effects) }
 
     private func notingFlushes(_ effects: [KeyPartition.Effect]) -> [KeyPartition.Effect] {
-        effects.count > 1 && context.control.featureLevel >= 4 ? ScriptNote.notingFlushes(effects) : effects
+        effects.count > 1 && context.control.featureLevel >= FeatureLevel.scriptAudit ? ScriptNote.notingFlushes(effects) : effects
     }
 
     private func tell(_ effects: [KeyPartition.Effect]) {
@@ -379,7 +379,7 @@ final class KeyOwner: Owner {
         for var message in results {
             guard let node = streams.node(of: message.relay) else { continue }
             if node != context.settings.node {
-                let waiting = context.control.featureLevel >= 4 ? context.bytesWaiting(for: node) : 0
+                let waiting = context.control.featureLevel >= FeatureLevel.linkShedding ? context.bytesWaiting(for: node) : 0
                 for (row, result) in message.results.enumerated() {
                     let isDeferred = context.settings.link.defersReply(bytes: result.outcome.byteCount, behind: waiting)
                     guard isDeferred || !result.outcome.fitsFrame else { continue }
@@ -626,7 +626,7 @@ final class KeyOwner: Owner {
     private func goesInParts(_ outcome: KeyOutcome, _ read: Read) -> Bool {
         guard outcome.byteCount > LongReplies.wholeReadBytes else { return false }
         return !outcome.fitsFrame
-            || context.control.featureLevel >= 3 && read.batch.first == KeyBatch.Kind.commands.rawValue
+            || context.control.featureLevel >= FeatureLevel.sizedReplyParts && read.batch.first == KeyBatch.Kind.commands.rawValue
     }
 
     private func reply(_ outcome: KeyOutcome, to asker: Read.Asker) {
@@ -639,7 +639,7 @@ final class KeyOwner: Owner {
     /// Keeps replies that are too long for a frame, so that the relay can fetch them. Returns false if that is not
     /// possible.
     private func keep(_ outcome: KeyOutcome, as name: LongReplies.Name) -> Bool {
-        guard context.control.featureLevel >= 2, case .replied(let bytes) = outcome else { return false }
+        guard context.control.featureLevel >= FeatureLevel.largeCommands, case .replied(let bytes) = outcome else { return false }
         return longReplies.keep(bytes, as: name, at: now)
     }
 

@@ -76,7 +76,7 @@ final class LongReplyParts {
     init(_ name: LongReplies.Name, read: ArraySlice<UInt8>? = nil, featureLevel: UInt16) {
         self.name = name
         self.read = read
-        isSized = featureLevel >= 3
+        isSized = featureLevel >= FeatureLevel.sizedReplyParts
     }
 
     /// The unit that asks for the next part.

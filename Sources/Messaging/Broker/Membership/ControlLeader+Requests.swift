@@ -66,7 +66,7 @@ extension ControlLeader {
             if !isThere(node), member.isLeaving { propose(.setLeaving(node, false)) }
             return answer(.remove(node))
         case .write(let change):
-            guard control.featureLevel >= 2 else {
+            guard control.featureLevel >= FeatureLevel.clusterRecords else {
                 return .refused("all nodes need a newer program first (feature level 2)")
             }
             guard change.revision == control.records.revision else { return .outdated }

@@ -181,7 +181,7 @@ final class ControlLeader {
     /// nothing, and a new file takes effect once, when most nodes have it.
     private func agreeOnSettings() -> Bool {
         let members = control.members.map(\.id)
-        guard control.featureLevel >= 3, counted != members else { return false }
+        guard control.featureLevel >= FeatureLevel.sharedSettings, counted != members else { return false }
         words = words.filter { members.contains($0.key) }
         words[settings.node] = settings.shared
         if control.agreed == nil, now - begunAt < ControlLeader.timeout,

@@ -20,7 +20,7 @@ package struct ControlState: Equatable, Sendable {
     /// admitted again, whatever their disks hold. The newest is last.
     package private(set) var formerNodes: [FormerNode] = []
     /// The feature level of the cluster. Formats of a higher level are not used. It never goes down.
-    package private(set) var featureLevel: UInt16 = 1
+    package private(set) var featureLevel: UInt16 = FeatureLevel.initial
     /// What nodes have asked the cluster to remember.
     package private(set) var records = ClusterRecords()
     /// The settings that all nodes follow, whatever their own files say. Nil before feature level 3.
@@ -77,7 +77,7 @@ package struct ControlState: Equatable, Sendable {
             }
             members[row].isLeaving = isLeaving
         case .setWeight(let id, let weight):
-            let isNew = featureLevel >= 3 && !weighted.contains(id)
+            let isNew = featureLevel >= FeatureLevel.sharedSettings && !weighted.contains(id)
             guard let row = members.firstIndex(where: { $0.id == id }), members[row].weight != weight || isNew,
                 (1...100).contains(weight)
             else { return false }
@@ -88,7 +88,7 @@ package struct ControlState: Equatable, Sendable {
             let node = members.remove(at: row)
             weighted.removeAll { $0 == id }
             // A node that leaves learns from the leader that it is removed, so it still has to be heard.
-            if featureLevel >= 2, !node.isLeaving { giveUp([node]) }
+            if featureLevel >= FeatureLevel.formerMembers, !node.isLeaving { giveUp([node]) }
         case .place(let table, let nodes):
             // The command was made from an older table. Its proposer tries again.
             guard let placement, table.epoch == placement.epoch + 1,
@@ -110,7 +110,7 @@ package struct ControlState: Equatable, Sendable {
             records = changed
         case .mark: return false
         case .agree(let settings, let weighted):
-            guard featureLevel >= 3, agreed?.settings != settings else { return false }
+            guard featureLevel >= FeatureLevel.sharedSettings, agreed?.settings != settings else { return false }
             if agreed == nil { self.weighted = weighted.filter { member($0) != nil }.sorted() }
             agreed = AgreedSettings(revision: (agreed?.revision ?? 0) + 1, settings: settings)
             replicationFactor = settings.replicationFactor

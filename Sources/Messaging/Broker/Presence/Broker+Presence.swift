@@ -7,7 +7,7 @@ extension Broker {
         switch message {
         case .toOwner(let message):
             // A node that has just started may not know all members of the cluster yet. The relay asks again.
-            guard control.featureLevel >= 3 else { return }
+            guard control.featureLevel >= FeatureLevel.presence else { return }
             roomOwner(partition)?.neededPresence.receive(message, from: node)
         case .toRelay(let message):
             guard let relay = context.relays[rooms: partition], relay.owner == node else { return }

@@ -98,7 +98,7 @@ final class PresenceRelay {
 
     private func ask(_ query: PresenceQuery, _ asker: PresenceQuestions.Asker) {
         let settings = context.settings
-        guard max(context.control.featureLevel, settings.agreedFeatureLevel) >= 3 else {
+        guard max(context.control.featureLevel, settings.agreedFeatureLevel) >= FeatureLevel.presence else {
             return tell([asker], .failure(.featureLevel))
         }
         guard !relay.isDegraded else { return tell([asker], .failure(.noQuorum)) }
@@ -132,7 +132,7 @@ final class PresenceRelay {
     private func flush(isTick: Bool = false) {
         let timeout = context.settings.presenceResend
         guard let call, feed != nil else {
-            guard helloAt <= context.now, relay.owner != nil, context.control.featureLevel >= 3 else { return }
+            guard helloAt <= context.now, relay.owner != nil, context.control.featureLevel >= FeatureLevel.presence else { return }
             helloAt = context.now + timeout
             return send(.hello)
         }

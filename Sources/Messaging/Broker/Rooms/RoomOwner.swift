@@ -135,7 +135,7 @@ final class RoomOwner: Owner {
         return batch.bytes
     }
 
-    private var expiresInSteps: Bool { context.control.featureLevel >= 4 }
+    private var expiresInSteps: Bool { context.control.featureLevel >= FeatureLevel.pacedExpiry }
 
     private func addEmptyCommand(to batch: inout RoomEntryWriter) {
         if expiresInSteps { batch.expire(slots: []) } else { batch.housekeeping() }
@@ -388,7 +388,7 @@ final class RoomOwner: Owner {
         if !request.consumer.isEmpty, state.cursor(request.consumer, in: room) == nil,
             state.refusesCursor(in: room, of: request.author)
         {
-            let isKnown = context.control.featureLevel >= 3
+            let isKnown = context.control.featureLevel >= FeatureLevel.userCursors
             return context.send(request.reply(isKnown ? .tooManyCursors : .busy), to: node)
         }
         let time = max(state.now, context.wall)
@@ -431,7 +431,7 @@ final class RoomOwner: Owner {
         guard now >= nextCare else { return }
         nextCare = now + context.settings.raftTick
         if mayHouseOver { expiring.request(for: self, step: expire) }
-        guard context.control.featureLevel >= 2 else { return }
+        guard context.control.featureLevel >= FeatureLevel.roomCleanup else { return }
         let (format, isCrowded) = withState { ($0.format, $0.isCrowded) }
         let newest = PartitionState.format(at: context.control.featureLevel)
         if format < newest {

@@ -537,7 +537,7 @@ final class RoomRelay: Relay {
 
     private func tellAllPatterns(token: UInt64) {
         // Older owners know no other message.
-        guard context.control.featureLevel >= 3 else { return send(.patterns(partition, token: token, patterns.all)) }
+        guard context.control.featureLevel >= FeatureLevel.patternDeltas else { return send(.patterns(partition, token: token, patterns.all)) }
         send(.patternChanges(partition, token: token, patterns.whole(at: now)))
     }
 
@@ -610,6 +610,6 @@ final class RoomRelay: Relay {
 
     /// Programs below feature level 3 know a consumer by its name only, without its user.
     private func known(_ consumer: [UInt8]) -> [UInt8] {
-        context.control.featureLevel < 3 ? ConsumerName.withoutUser(consumer) : consumer
+        context.control.featureLevel < FeatureLevel.userCursors ? ConsumerName.withoutUser(consumer) : consumer
     }
 }

@@ -1,3 +1,4 @@
+import Primitives
 import RESP
 
 /// The code of a command. It reads the call, uses the keyspace and writes the reply. If it throws, the text of the
@@ -56,7 +57,7 @@ package struct Command: Sendable {
         keys: [KeySpecification] = [],
         adjustsKeys: KeyAdjustment? = nil,
         summary: String,
-        level: UInt16 = 1,
+        level: UInt16 = FeatureLevel.initial,
         payload: Int = 0,
         isLogged: Bool = false,
         subcommands: [Command] = [],
@@ -85,7 +86,7 @@ package struct Command: Sendable {
         _ container: String,
         since: String,
         categories: Categories? = nil,
-        level: UInt16 = 1,
+        level: UInt16 = FeatureLevel.initial,
         run: Handler? = nil
     ) -> Command {
         Command(

@@ -1,3 +1,4 @@
+import Primitives
 import RESP
 
 extension Command {
@@ -31,7 +32,7 @@ package final class KeyCommands: Sendable {
         let isContainer: Bool
     }
 
-    package static let all = KeyCommands(Command.onKeys, newestLevel: 4)
+    package static let all = KeyCommands(Command.onKeys, newestLevel: FeatureLevel.newest)
 
     /// The newest feature level whose rules the program can follow. A log that needs a newer one stops the program.
     ///

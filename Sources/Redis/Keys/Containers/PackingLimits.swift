@@ -1,3 +1,5 @@
+import Primitives
+
 /// How large sets and sorted sets may be while they are packed.
 ///
 /// Hashes, lists and sets of integers are packed at every feature level, because nobody can tell. Other sets and sorted
@@ -19,7 +21,7 @@ struct PackingLimits: Sendable {
 
 extension Keyspace {
     /// The feature level from which on sets of words and sorted sets are packed, and estimates are `footprint`s.
-    static let packingLevel: UInt16 = 3
+    static let packingLevel: UInt16 = FeatureLevel.keyspaceV3
 
     var packing: PackingLimits {
         guard level >= Keyspace.packingLevel else { return PackingLimits(integers: configuration.setMaxIntsetEntries) }

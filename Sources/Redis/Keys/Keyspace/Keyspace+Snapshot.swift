@@ -19,11 +19,11 @@ extension Keyspace {
     /// - Parameter wrote: called after each key. It may take out what has been written.
     package func encodeSnapshot(into writer: inout ByteWriter, wrote: (inout ByteWriter) -> Void = { _ in }) {
         assert(
-            level > 1 || scripts.isUntouched && functions.isEmpty && parts.isEmpty && categories.isEmpty,
+            level >= FeatureLevel.keyspaceV2 || scripts.isUntouched && functions.isEmpty && parts.isEmpty && categories.isEmpty,
             "none of these is there at feature level 1"
         )
-        writer.write(level > 2 ? Keyspace.newest : level > 1 ? Keyspace.second : Keyspace.first)
-        if level > 1 { writer.writeVarint(UInt64(level)) }
+        writer.write(level >= FeatureLevel.keyspaceV3 ? Keyspace.newest : level >= FeatureLevel.keyspaceV2 ? Keyspace.second : Keyspace.first)
+        if level >= FeatureLevel.keyspaceV2 { writer.writeVarint(UInt64(level)) }
         writer.write(seed)
         writer.write(now)
         writer.writeVarint(version)
@@ -37,19 +37,19 @@ extension Keyspace {
                 writer.writeVarint(UInt64(object.loggedUse))
                 wrote(&writer)
             }
-            if level > 1 {
+            if level >= FeatureLevel.keyspaceV2 {
                 database.expires.encode(into: &writer)
             } else {
                 database.expires.encode(into: &writer, database.objects)
             }
         }
         waiters.encode(into: &writer)
-        guard level > 1 else { return }
+        guard level >= FeatureLevel.keyspaceV2 else { return }
         scripts.encode(into: &writer)
         functions.encode(into: &writer)
         parts.encode(into: &writer)
         categories.encode(into: &writer)
-        guard level > 2 else { return }
+        guard level >= FeatureLevel.keyspaceV3 else { return }
         for database in databases { writer.writeVarint(UInt64(database.olderCount)) }
     }
 
@@ -86,7 +86,7 @@ extension Keyspace {
             }
             let expires =
                 try form >= Keyspace.second
-                ? ExpiryQueue(from: &reader) : ExpiryQueue(from: &reader, objects, keepsNames: level == 1)
+                ? ExpiryQueue(from: &reader) : ExpiryQueue(from: &reader, objects, keepsNames: level == FeatureLevel.initial)
             databases[number] = Database(objects: objects, expires: expires)
             databases[number].findHashDeadlines()
             keyBytes += byteCount(of: number)

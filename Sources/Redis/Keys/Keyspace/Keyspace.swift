@@ -114,7 +114,7 @@ package struct Keyspace: Sendable {
     }
 
     /// `seed` is for the hash tables. It is the same on all replicas.
-    package init(seed: UInt64, level: UInt16 = 1, commands: KeyCommands = .all) {
+    package init(seed: UInt64, level: UInt16 = FeatureLevel.initial, commands: KeyCommands = .all) {
         self.seed = seed
         self.level = level
         self.commands = commands
@@ -408,7 +408,7 @@ package struct Keyspace: Sendable {
     }
 
     private mutating func noteStaleDeadline(_ database: Int, _ key: [UInt8]) {
-        databases[database].expires.cancelled(level > 1 ? nil : (databases[database].objects.hash(of: key), key))
+        databases[database].expires.cancelled(level >= FeatureLevel.keyspaceV2 ? nil : (databases[database].objects.hash(of: key), key))
     }
 
     /// Returns the deadline in milliseconds since 1970, 0 if the key has none, or nil if the key is missing.

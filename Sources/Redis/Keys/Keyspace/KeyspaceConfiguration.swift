@@ -83,7 +83,7 @@ extension KeyspaceConfiguration {
             _ bounds: ClosedRange<Int64> = 0...Int64.max,
             isMemory: Bool = false,
             oldName: String? = nil,
-            level: UInt16 = 1
+            level: UInt16 = FeatureLevel.initial
         ) {
             self.name = name
             self.oldName = oldName
@@ -117,9 +117,9 @@ extension KeyspaceConfiguration {
         Parameter("maxmemory", \.maxMemory, isMemory: true),
         // The upper limit bounds the work of one eviction.
         Parameter("maxmemory-samples", \.maxMemorySamples, 1...64),
-        Parameter("hll-sparse-max-bytes", \.hllSparseMaxBytes, isMemory: true, level: 2),
-        Parameter("lfu-log-factor", \.lfuLogFactor, 0...Int64(Int32.max), level: 2),
-        Parameter("lfu-decay-time", \.lfuDecayTime, 0...Int64(Int32.max), level: 2),
+        Parameter("hll-sparse-max-bytes", \.hllSparseMaxBytes, isMemory: true, level: FeatureLevel.hyperLogLog),
+        Parameter("lfu-log-factor", \.lfuLogFactor, 0...Int64(Int32.max), level: FeatureLevel.keyspaceV2),
+        Parameter("lfu-decay-time", \.lfuDecayTime, 0...Int64(Int32.max), level: FeatureLevel.keyspaceV2),
     ]
 
     /// The names of these settings in `CONFIG`, in lower case. Old names are included, as in Redis.

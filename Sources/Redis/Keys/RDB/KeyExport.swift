@@ -4,7 +4,7 @@ import RESP
 /// A file as Redis writes it (RDB), made of many reads. Source: rdb.c of Redis 7.0.
 package struct KeyExport {
     /// The feature level that all members need.
-    package static let level: UInt16 = 2
+    package static let level: UInt16 = FeatureLevel.keyExport
 
     private enum Opcode {
         static let deadline: UInt8 = 0xFC

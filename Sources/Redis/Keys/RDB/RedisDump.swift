@@ -50,7 +50,7 @@ package enum RedisDump {
         let version = UInt16(footer[footer.startIndex]) | UInt16(footer[footer.startIndex + 1]) << 8
         var checksum: UInt64 = 0
         for byte in footer.suffix(8).reversed() { checksum = checksum << 8 | UInt64(byte) }
-        let newest = level > 1 ? deadlinesVersion : newestVersion
+        let newest = level >= FeatureLevel.fieldExpiry ? deadlinesVersion : newestVersion
         return version <= newest && CRC64.checksum(payload.dropLast(8)) == checksum
     }
 

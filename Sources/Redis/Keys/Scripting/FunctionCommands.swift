@@ -14,7 +14,7 @@ enum FunctionCommands {
                 since: "7.0.0",
                 arity: -2,
                 summary: "A container for commands about functions.",
-                level: 2,
+                level: FeatureLevel.scripting,
                 subcommands: writing + reading
             ),
         ]
@@ -38,7 +38,7 @@ enum FunctionCommands {
                 flags: [.write, .noscript],
                 tips: toShards,
                 summary: "Deletes a library.",
-                level: 2
+                level: FeatureLevel.scripting
             ) { (keys, call, reply) throws(CommandError) in
                 guard keys.functions.remove(call[2]) else { throw .message("ERR Library not found") }
                 reply.ok()
@@ -50,7 +50,7 @@ enum FunctionCommands {
                 flags: [.write, .noscript],
                 tips: toShards,
                 summary: "Deletes all libraries.",
-                level: 2
+                level: FeatureLevel.scripting
             ) { (keys, call, reply) throws(CommandError) in
                 guard call.count <= 3 else { throw wrongCount("flush") }
                 guard call.count == 2 || call.isWord(2, "sync") || call.isWord(2, "async") else {
@@ -66,7 +66,7 @@ enum FunctionCommands {
                 flags: [.write, .denyoom, .noscript],
                 tips: toShards,
                 summary: "Adds a library.",
-                level: 2
+                level: FeatureLevel.scripting
             ) { (keys, call, reply) throws(CommandError) in
                 for index in 2..<call.count - 1 where !call.isWord(index, "replace") {
                     throw .message("ERR Unknown option given: \(String(decoding: call[index], as: UTF8.self))")
@@ -86,7 +86,7 @@ enum FunctionCommands {
                 flags: [.write, .denyoom, .noscript],
                 tips: toShards,
                 summary: "Adds the libraries of a dump.",
-                level: 2
+                level: FeatureLevel.scripting
             ) { (keys, call, reply) throws(CommandError) in try keys.restoreFunctions(call, &reply) },
         ]
     }
@@ -99,9 +99,9 @@ enum FunctionCommands {
                 arity: 2,
                 flags: [.noscript],
                 summary: "Returns all libraries as one payload.",
-                level: 2
+                level: FeatureLevel.scripting
             ) { (keys, _, reply) in reply.bulk(RedisDump.encode(libraries: keys.functions.all.map(\.source))) },
-            .help("function", since: "7.0.0", categories: [.slow, .scripting], level: 2) { _, _, reply in
+            .help("function", since: "7.0.0", categories: [.slow, .scripting], level: FeatureLevel.scripting) { _, _, reply in
                 reply.help("FUNCTION", help)
             },
             Command(
@@ -111,7 +111,7 @@ enum FunctionCommands {
                 flags: [.noscript, .allowBusy],
                 tips: "request_policy:all_shards response_policy:one_succeeded",
                 summary: "Never finds a running function, because nothing else happens while one runs.",
-                level: 2
+                level: FeatureLevel.scripting
             ) { (_, _, _) throws(CommandError) in throw .message("NOTBUSY No scripts in execution right now.") },
             Command(
                 "function|list",
@@ -120,7 +120,7 @@ enum FunctionCommands {
                 flags: [.noscript],
                 tips: "nondeterministic_output_order",
                 summary: "Lists libraries and their functions.",
-                level: 2
+                level: FeatureLevel.scripting
             ) { (keys, call, reply) throws(CommandError) in try keys.listFunctions(call, &reply) },
             Command(
                 "function|stats",
@@ -129,7 +129,7 @@ enum FunctionCommands {
                 flags: [.noscript, .allowBusy],
                 tips: "nondeterministic_output request_policy:all_shards response_policy:special",
                 summary: "Counts libraries and functions.",
-                level: 2
+                level: FeatureLevel.scripting
             ) { (keys, _, reply) in
                 reply.map(2)
                 reply.bulk("running_script")

@@ -21,7 +21,7 @@ enum ScriptCommands {
                 since: "2.6.0",
                 arity: -2,
                 summary: "A container for commands about the scripts that the server knows.",
-                level: 2,
+                level: FeatureLevel.scripting,
                 subcommands: subcommands
             ),
         ]
@@ -67,7 +67,7 @@ enum ScriptCommands {
                 )
             ],
             summary: summary,
-            level: 2,
+            level: FeatureLevel.scripting,
             isLogged: !isReadOnly,
             run: run
         )
@@ -81,7 +81,7 @@ enum ScriptCommands {
                 arity: 3,
                 flags: [.noscript],
                 summary: "Accepts NO, because there is no debugger.",
-                level: 2
+                level: FeatureLevel.scripting
             ) { (_, call, reply) throws(CommandError) in
                 if call.isWord(2, "yes") || call.isWord(2, "sync") {
                     throw .message("ERR there is no debugger for scripts")
@@ -96,7 +96,7 @@ enum ScriptCommands {
                 flags: [.noscript],
                 tips: "request_policy:all_shards response_policy:agg_logical_and",
                 summary: "Says which scripts the server knows.",
-                level: 2
+                level: FeatureLevel.scripting
             ) { (keys, call, reply) in
                 reply.array(call.count - 2)
                 for digest in call.arguments.dropFirst(2) {
@@ -110,7 +110,7 @@ enum ScriptCommands {
                 flags: [.noscript],
                 tips: "request_policy:all_nodes response_policy:all_succeeded",
                 summary: "Forgets all scripts.",
-                level: 2,
+                level: FeatureLevel.scripting,
                 isLogged: true
             ) { (keys, call, reply) throws(CommandError) in
                 guard call.count == 2 || call.count == 3 && (call.isWord(2, "sync") || call.isWord(2, "async")) else {
@@ -119,7 +119,7 @@ enum ScriptCommands {
                 keys.scripts.removeAll()
                 reply.ok()
             },
-            .help("script", since: "5.0.0", categories: [.slow, .scripting], level: 2) { _, _, reply in
+            .help("script", since: "5.0.0", categories: [.slow, .scripting], level: FeatureLevel.scripting) { _, _, reply in
                 reply.help("SCRIPT", help)
             },
             Command(
@@ -129,7 +129,7 @@ enum ScriptCommands {
                 flags: [.noscript, .allowBusy],
                 tips: "request_policy:all_shards response_policy:one_succeeded",
                 summary: "Never finds a running script, because nothing else happens while one runs.",
-                level: 2
+                level: FeatureLevel.scripting
             ) { (_, _, _) throws(CommandError) in throw .message("NOTBUSY No scripts in execution right now.") },
             Command(
                 "script|load",
@@ -138,7 +138,7 @@ enum ScriptCommands {
                 flags: [.noscript, .stale],
                 tips: "request_policy:all_nodes response_policy:all_succeeded",
                 summary: "Tells the server a script without running it.",
-                level: 2,
+                level: FeatureLevel.scripting,
                 isLogged: true
             ) { (keys, call, reply) throws(CommandError) in
                 let script = try keys.scriptEngine().script(call[2])

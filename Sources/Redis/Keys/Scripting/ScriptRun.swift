@@ -289,7 +289,7 @@ struct ScriptRun {
 
     /// Replicas with older programs do not let scripts call the command.
     private func isUnknownYet(_ name: String) -> Bool {
-        ScriptRun.laterNames.contains(name) && keys.map { $0.pointee.level < 3 } ?? true
+        ScriptRun.laterNames.contains(name) && keys.map { $0.pointee.level < FeatureLevel.keyspaceV3 } ?? true
     }
 
     private mutating func runOther() -> String? {

@@ -1,3 +1,4 @@
+import Primitives
 import Keys
 
 /// All commands with their handlers. A command's index in the arrays is its row.
@@ -209,6 +210,6 @@ extension CommandRegistry.Row {
         if command.group == .scripting, command.subcommands.isEmpty, !command.name.contains("|") {
             traits.insert(.script)
         }
-        if command.level > 1 || command.hasLeveledArguments { traits.insert(.leveled) }
+        if command.level > FeatureLevel.initial || command.hasLeveledArguments { traits.insert(.leveled) }
     }
 }

@@ -1,3 +1,4 @@
+import Primitives
 import Keys
 
 extension ServerCommands {
@@ -206,7 +207,7 @@ extension ServerCommands {
                         arity: -3,
                         flags: [.noscript, .loading, .stale],
                         summary: "Enable or disable server assisted client side caching support",
-                        level: 2
+                        level: FeatureLevel.keyspaceV2
                     ),
                     Command(
                         "client|trackinginfo",

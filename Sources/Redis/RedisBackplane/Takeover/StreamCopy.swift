@@ -23,7 +23,7 @@ package struct StreamCopy: Sendable {
     package private(set) var hasGaps: Bool
 
     /// - Parameter history: the server's history of writes, or empty if it is unknown.
-    package init(_ room: RoomName, key: [UInt8], _ stream: StreamHead, history: String, featureLevel: UInt16 = 4) {
+    package init(_ room: RoomName, key: [UInt8], _ stream: StreamHead, history: String, featureLevel: UInt16 = FeatureLevel.messageIdentity) {
         self.featureLevel = featureLevel
         self.room = room
         self.key = key
@@ -49,7 +49,7 @@ package struct StreamCopy: Sendable {
             )
         }
         var part = RoomPart(room: room, epoch: epoch, first: stream.head.first, cursors: cursors)
-        guard featureLevel >= 4 else { return part }
+        guard featureLevel >= FeatureLevel.messageIdentity else { return part }
         part.lineage = stream.lineage.origins
         if epoch != stream.head.epoch {
             part.lineage.close(at: Position(epoch: stream.head.epoch, offset: stream.head.next - 1))

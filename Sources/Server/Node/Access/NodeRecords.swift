@@ -248,7 +248,7 @@ final class NodeRecords: @unchecked Sendable {
         for (number, row) in pending {
             if row.deadline <= now {
                 let reason =
-                    runtime.broker.featureLevel < 2
+                    runtime.broker.featureLevel < FeatureLevel.clusterRecords
                     ? "the cluster is not at feature level 2: it has no majority, or nodes need a newer program"
                     : "no majority has confirmed the change: look whether it was made, then try again"
                 end(number, .failed(reason))
@@ -264,7 +264,7 @@ final class NodeRecords: @unchecked Sendable {
         let change = ClusterRecords.Change(revision: known.revision, rows: row.rows)
         // A leader with an older program could not read the change, and would close the link. A new cluster raises its
         // level right after its first election, so the next ticks try again.
-        guard runtime.broker.featureLevel >= 2 else { return }
+        guard runtime.broker.featureLevel >= FeatureLevel.clusterRecords else { return }
         guard known.accepts(change) else {
             return end(number, .failed("there is no room for so much: remove users, or rules of users"))
         }

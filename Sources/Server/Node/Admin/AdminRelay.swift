@@ -22,7 +22,7 @@ final class AdminRelay: @unchecked Sendable {
     /// The maximum number of requests in progress, per direction. The admin port accepts no more connections either.
     private static let most = 64
     /// The first feature level whose programs know these messages.
-    private static let featureLevel: UInt16 = 2
+    private static let featureLevel: UInt16 = FeatureLevel.adminForwarding
     /// How long to wait for the answer. Shorter than the timeout of the client that asks, so that it sees the reason.
     /// Commands that change something may wait for a disk or a majority.
     private static func timeout(_ request: AdminRequest) -> Interval {

@@ -24,7 +24,7 @@ extension SessionReport {
 /// Asks the members of a cluster over the mesh.
 struct MeshSessionPeers: SessionPeers {
     /// The first feature level whose programs know these requests.
-    private static let featureLevel: UInt16 = 3
+    private static let featureLevel: UInt16 = FeatureLevel.sessionCalls
 
     let node: String
     let members: ClusterMembers

@@ -32,7 +32,7 @@ final class NodeBackup: Sendable {
     /// How long to wait for another node during a cut.
     private static let stepTime = Interval.milliseconds(200)
     /// The first feature level whose programs know these requests, and the control group's `mark`.
-    private static let featureLevel: UInt16 = 3
+    private static let featureLevel: UInt16 = FeatureLevel.backup
 
     private let node: NodeRuntime
     /// Nil if the node has no peers.

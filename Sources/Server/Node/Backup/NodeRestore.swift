@@ -175,7 +175,7 @@ package final class NodeRestore {
                 )
             }
         }
-        guard cut.featureLevel <= BrokerSettings.supportedFeatureLevel else {
+        guard cut.featureLevel <= FeatureLevel.newest else {
             throw RestoreRefusal(
                 "the backup is of version \(header.program): use that program, or a newer one"
             )

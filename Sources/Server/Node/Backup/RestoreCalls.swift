@@ -30,7 +30,7 @@ struct RestoreCalls: Sendable {
         let hub = runtime.broker.hub
         guard hub.acceptsOperations else { return done(refusal(.operationsUnsupported)) }
         // Members with older programs could not read who has written something.
-        let keepsAuthors = runtime.broker.featureLevel >= 4
+        let keepsAuthors = runtime.broker.featureLevel >= FeatureLevel.messageIdentity
         func send(_ count: Int, _ request: (RequestToken) -> Void) {
             runtime.operatorRequests.ask(hub, count: count, request) { answers in
                 done(answers.map { outcome(of: $0, hub) } ?? refusal(.busy))

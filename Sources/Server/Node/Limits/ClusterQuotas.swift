@@ -26,7 +26,7 @@ final class ClusterQuotas: ClusterQuota {
     }
 
     /// The first feature level whose programs know `QuotaUsage`.
-    private static let featureLevel: UInt16 = 4
+    private static let featureLevel: UInt16 = FeatureLevel.quotas
     private static let listedUsers = 20
 
     private let connectionsPerUser: Int

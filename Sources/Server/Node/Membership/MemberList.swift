@@ -10,7 +10,7 @@ package struct MemberList: Sendable, Equatable {
     /// Nodes that `vencejo recover`, `restore` or `forget` gave up.
     package var former: [FormerNode] = []
     /// The feature level that the cluster had agreed on. This disk may contain its formats.
-    package var featureLevel: UInt16 = 1
+    package var featureLevel: UInt16 = FeatureLevel.initial
     /// The gossip addresses of the members that this node has met.
     var gossip: [NodeID: GossipAddress] = [:]
 
@@ -18,7 +18,7 @@ package struct MemberList: Sendable, Equatable {
     /// The first format began with the number of nodes, which is never 0. A 0 is therefore followed by a format number.
     private static let format: UInt8 = 2
 
-    package init(nodes: [ClusterNode], former: [FormerNode] = [], featureLevel: UInt16 = 1) {
+    package init(nodes: [ClusterNode], former: [FormerNode] = [], featureLevel: UInt16 = FeatureLevel.initial) {
         self.nodes = nodes
         self.former = former
         self.featureLevel = featureLevel
@@ -53,7 +53,7 @@ package struct MemberList: Sendable, Equatable {
 
     /// Throws if this program may not be able to read everything that the cluster has written here.
     func checkFeatureLevel() throws(NodeError) {
-        let supported = BrokerSettings.supportedFeatureLevel
+        let supported = FeatureLevel.newest
         if featureLevel > supported { throw .featureLevel(cluster: featureLevel, program: supported) }
     }
 

@@ -57,7 +57,7 @@ final class NodeGossip: @unchecked Sendable {
             zone: own.zone,
             weight: UInt8(clamping: own.weight),
             version: NodeReport.version,
-            featureLevel: BrokerSettings.supportedFeatureLevel,
+            featureLevel: FeatureLevel.newest,
             isJoining: !node.members.hasThisNode
         )
         let keyring = try GossipKeyring(

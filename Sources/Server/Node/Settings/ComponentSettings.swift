@@ -138,7 +138,7 @@ extension BrokerSettings {
         syncInterval = configuration.cluster.syncInterval
         transferRate = configuration.cluster.syncRate
         // Gossip takes some hundred milliseconds to find out which feature level all nodes support.
-        let agreesOnTime = configuration.gossips && configuration.cluster.highestFeatureLevel >= 2
+        let agreesOnTime = configuration.gossips && configuration.cluster.highestFeatureLevel >= FeatureLevel.pulses
         meetingTime = .seconds(2)
         formationTimeout = agreesOnTime ? .seconds(1) : .zero
         snapshotEntries = UInt64(configuration.log.snapshotEveryEntries)

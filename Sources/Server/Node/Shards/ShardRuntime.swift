@@ -124,8 +124,8 @@ final class ShardRuntime: @unchecked Sendable {
                 node.takeover.tick(now, self)
                 node.storage.heldLog.tick(now, node.disk)
             }
-            gateway.namesSenders = broker.featureLevel >= 2
-            gateway.describesSenders = broker.featureLevel >= 3
+            gateway.namesSenders = broker.featureLevel >= FeatureLevel.senderNames
+            gateway.describesSenders = broker.featureLevel >= FeatureLevel.senderInfo
             forwarders?.tick()
             retryDisk(now)
             checkDisk(now)

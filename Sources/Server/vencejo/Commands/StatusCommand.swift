@@ -155,7 +155,7 @@ struct ClusterSurvey {
         guard clusters(reports).count <= 1, !reports.contains(where: { $0.health?.hasConflict == true }) else {
             return false
         }
-        let isUpgrade = !reports.isEmpty && reports.allSatisfy { $0.featureLevel == 1 }
+        let isUpgrade = !reports.isEmpty && reports.allSatisfy { $0.featureLevel == FeatureLevel.initial }
         return answers.allSatisfy { answer in
             guard let report = answer.report else {
                 return isUpgrade

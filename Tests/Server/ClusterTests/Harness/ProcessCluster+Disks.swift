@@ -105,5 +105,5 @@ extension ProcessCluster {
 
 extension StatusReport {
     /// The cluster uses everything that this program supports.
-    var isAtNewestLevel: Bool { featureLevel == Int(BrokerSettings.supportedFeatureLevel) }
+    var isAtNewestLevel: Bool { featureLevel == Int(FeatureLevel.newest) }
 }

@@ -45,7 +45,7 @@ extension Simulation {
         }
         if !options.isLiveness, options.planted == nil {
             guard wait(.seconds(10), "the cluster is upgraded", { [unowned self] in isUpgraded }) else { return }
-            if firstLevel < BrokerSettings.supportedFeatureLevel { sometimes.note(.upgraded) }
+            if firstLevel < FeatureLevel.newest { sometimes.note(.upgraded) }
         }
         if options.hasPresence, !wait(.seconds(7), "presence is exact", { presenceIsExact }) { return }
         if let planner, !wait(.seconds(20), "scheduled messages are published", { planner.isServed }) { return }

@@ -26,7 +26,7 @@ extension Simulation {
 
     /// Most clusters begin with today's programs, the others with those of a former release.
     static func firstLevel(_ seed: UInt64, _ options: SimulationOptions) -> UInt16 {
-        let newest = BrokerSettings.supportedFeatureLevel
+        let newest = FeatureLevel.newest
         guard !options.changesLog, !options.turnsBack, !options.restoresMajority else { return newest }
         // What later levels assert would end the process before the checker finds a planted bug.
         guard options.planted == nil else { return options.hasLocks ? newest : 1 }
@@ -37,12 +37,12 @@ extension Simulation {
     /// One node after the other is stopped and starts with today's program.
     func scheduleUpgrade() {
         guard options.planted == nil else { return }
-        let old = nodes.filter { $0.program < BrokerSettings.supportedFeatureLevel }
+        let old = nodes.filter { $0.program < FeatureLevel.newest }
         for (place, node) in old.enumerated() {
             let time = swarm.faultPhase.nanoseconds / 2 * UInt64(place + 1) / UInt64(old.count)
             after(Interval(nanoseconds: time)) { [unowned self] in
                 trace.line(now) { "node \(node.id) gets a new program" }
-                node.program = BrokerSettings.supportedFeatureLevel
+                node.program = FeatureLevel.newest
                 guard node.isRunning else { return }
                 crash(node, .kill)
                 restart(node, after: .milliseconds(50))
@@ -51,7 +51,7 @@ extension Simulation {
     }
 
     /// All members run today's program, and the cluster uses what they know.
-    var isUpgraded: Bool { latestControl?.featureLevel == BrokerSettings.supportedFeatureLevel }
+    var isUpgraded: Bool { latestControl?.featureLevel == FeatureLevel.newest }
 
     /// The next spare node asks to join.
     func join() {

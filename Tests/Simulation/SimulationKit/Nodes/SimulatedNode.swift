@@ -41,7 +41,7 @@ final class SimulatedNode {
     var savedMarks: [UInt8] = []
     var nextMark = Instant.zero
     /// The feature level of its program.
-    var program = BrokerSettings.supportedFeatureLevel
+    var program = FeatureLevel.newest
     /// The feature level of the cluster, as the node keeps it for its next start.
     var agreedLevel: UInt16 = 1
     /// Milliseconds that the wall clock is off.

@@ -1,3 +1,5 @@
+import Primitives
+
 /// The cursors with which clients continue a scan. They stay below 2^53, because many clients keep them as a signed
 /// integer or a double. A client that rounds a cursor would skip keys or never finish.
 ///
@@ -29,6 +31,6 @@ extension Keyspace {
     /// Returns the cursor for the place where a scan continues. A scan in a transaction that writes is in the log,
     /// where all replicas must reply the same. Therefore its form depends on the feature level.
     func cursor(at place: UInt64) -> String {
-        String(isReading || level > 1 ? ScanCursor.cursor(at: place) : place)
+        String(isReading || level >= FeatureLevel.keyspaceV2 ? ScanCursor.cursor(at: place) : place)
     }
 }

@@ -14,7 +14,7 @@ enum GeoCommands {
                 flags: [.write, .denyoom],
                 keys: [.key([.rw, .update])],
                 summary: "Adds members with their longitudes and latitudes, or moves them.",
-                level: 2
+                level: FeatureLevel.geo
             ) { (keys, call, reply) throws(CommandError) in try keys.geoadd(call, &reply) },
             Command(
                 "geodist",
@@ -24,7 +24,7 @@ enum GeoCommands {
                 flags: [.readonly],
                 keys: [.key([.ro, .access])],
                 summary: "Returns the distance between two members.",
-                level: 2
+                level: FeatureLevel.geo
             ) { (keys, call, reply) throws(CommandError) in try keys.geodist(call, &reply) },
             Command(
                 "geohash",
@@ -34,7 +34,7 @@ enum GeoCommands {
                 flags: [.readonly],
                 keys: [.key([.ro, .access])],
                 summary: "Returns the places of members as geohash strings.",
-                level: 2
+                level: FeatureLevel.geo
             ) { (keys, call, reply) throws(CommandError) in try keys.geohash(call, &reply) },
             Command(
                 "geopos",
@@ -44,7 +44,7 @@ enum GeoCommands {
                 flags: [.readonly],
                 keys: [.key([.ro, .access])],
                 summary: "Returns the longitudes and latitudes of members.",
-                level: 2
+                level: FeatureLevel.geo
             ) { (keys, call, reply) throws(CommandError) in try keys.geopos(call, &reply) },
             Command(
                 "georadius",
@@ -58,7 +58,7 @@ enum GeoCommands {
                 ],
                 adjustsKeys: GeoCommands.keepLastTarget,
                 summary: "Returns or stores the members within a circle around a place.",
-                level: 2
+                level: FeatureLevel.geo
             ) { (keys, call, reply) throws(CommandError) in try keys.geosearch(call, .radius(mayStore: true), &reply) },
             Command(
                 "georadius_ro",
@@ -68,7 +68,7 @@ enum GeoCommands {
                 flags: [.readonly],
                 keys: [.key([.ro, .access])],
                 summary: "Returns the members within a circle around a place.",
-                level: 2
+                level: FeatureLevel.geo
             ) { (keys, call, reply) throws(CommandError) in
                 try keys.geosearch(call, .radius(mayStore: false), &reply)
             },
@@ -84,7 +84,7 @@ enum GeoCommands {
                 ],
                 adjustsKeys: GeoCommands.keepLastTarget,
                 summary: "Returns or stores the members within a circle around a member.",
-                level: 2
+                level: FeatureLevel.geo
             ) { (keys, call, reply) throws(CommandError) in
                 try keys.geosearch(call, .radiusByMember(mayStore: true), &reply)
             },
@@ -96,7 +96,7 @@ enum GeoCommands {
                 flags: [.readonly],
                 keys: [.key([.ro, .access])],
                 summary: "Returns the members within a circle around a member.",
-                level: 2
+                level: FeatureLevel.geo
             ) { (keys, call, reply) throws(CommandError) in
                 try keys.geosearch(call, .radiusByMember(mayStore: false), &reply)
             },
@@ -108,7 +108,7 @@ enum GeoCommands {
                 flags: [.readonly],
                 keys: [.key([.ro, .access])],
                 summary: "Returns the members within a circle or a box.",
-                level: 2
+                level: FeatureLevel.geo
             ) { (keys, call, reply) throws(CommandError) in try keys.geosearch(call, .search, &reply) },
             Command(
                 "geosearchstore",
@@ -118,7 +118,7 @@ enum GeoCommands {
                 flags: [.write, .denyoom],
                 keys: [.key([.ow, .update]), .key([.ro, .access], at: 2)],
                 summary: "Stores the members within a circle or a box in a key.",
-                level: 2
+                level: FeatureLevel.geo
             ) { (keys, call, reply) throws(CommandError) in try keys.geosearch(call, .searchStore, &reply) },
         ]
     }

@@ -21,7 +21,7 @@ extension HashCommands {
                 flags: [.write, .fast],
                 keys: [.key([.rw, .update])],
                 summary: "Lets fields stay that would expire.",
-                level: 2
+                level: FeatureLevel.fieldExpiry
             ) { (keys, call, reply) throws(CommandError) in try keys.persistFields(call, &reply) },
         ]
     }
@@ -35,7 +35,7 @@ extension HashCommands {
             flags: [.write, .denyoom, .fast],
             keys: [.key([.rw, .update])],
             summary: summary,
-            level: 2
+            level: FeatureLevel.fieldExpiry
         ) { (keys, call, reply) throws(CommandError) in
             try keys.setFieldDeadlines(call, unit, isAbsolute: isAbsolute, name, &reply)
         }
@@ -50,7 +50,7 @@ extension HashCommands {
             flags: [.readonly, .fast],
             keys: [.key([.ro, .access])],
             summary: summary,
-            level: 2
+            level: FeatureLevel.fieldExpiry
         ) { (keys, call, reply) throws(CommandError) in
             try keys.fieldDeadlines(call, unit, isAbsolute: isAbsolute, &reply)
         }

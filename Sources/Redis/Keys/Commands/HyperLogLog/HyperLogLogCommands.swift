@@ -13,7 +13,7 @@ enum HyperLogLogCommands {
                 flags: [.write, .denyoom, .fast],
                 keys: [.key([.rw, .insert])],
                 summary: "Adds elements to a HyperLogLog.",
-                level: 2
+                level: FeatureLevel.hyperLogLog
             ) { (keys, call, reply) throws(CommandError) in try keys.pfadd(call, &reply) },
             Command(
                 "pfcount",
@@ -29,7 +29,7 @@ enum HyperLogLogCommands {
                     )
                 ],
                 summary: "Estimates how many different elements some HyperLogLogs have together.",
-                level: 2,
+                level: FeatureLevel.hyperLogLog,
                 isLogged: true
             ) { (keys, call, reply) throws(CommandError) in try keys.pfcount(call, &reply) },
             Command(
@@ -40,7 +40,7 @@ enum HyperLogLogCommands {
                 flags: [.write, .denyoom, .admin],
                 keys: [.key([.rw, .access], at: 2)],
                 summary: "Shows or converts the encoding of a HyperLogLog.",
-                level: 2
+                level: FeatureLevel.hyperLogLog
             ) { (keys, call, reply) throws(CommandError) in try keys.pfdebug(call, &reply) },
             Command(
                 "pfmerge",
@@ -50,7 +50,7 @@ enum HyperLogLogCommands {
                 flags: [.write, .denyoom],
                 keys: [.key([.rw, .access, .insert]), .keys([.ro, .access], at: 2)],
                 summary: "Adds all elements of some HyperLogLogs to the first one.",
-                level: 2
+                level: FeatureLevel.hyperLogLog
             ) { (keys, call, reply) throws(CommandError) in try keys.pfmerge(call, &reply) },
             Command(
                 "pfselftest",
@@ -59,7 +59,7 @@ enum HyperLogLogCommands {
                 arity: 1,
                 flags: [.admin],
                 summary: "Tests the estimates and encodings of HyperLogLogs.",
-                level: 2
+                level: FeatureLevel.hyperLogLog
             ) { (keys, _, reply) throws(CommandError) in try keys.pfselftest(&reply) },
         ]
     }

@@ -1,0 +1,96 @@
+/// The feature level from which each format, message or rule of a state machine may be used.
+///
+/// A cluster agrees on the highest level that all of its members support. Anything that an older release would not
+/// understand gets a name here, with the level of the coming release. Released values never change.
+package enum FeatureLevel {
+    /// The highest level that this program supports.
+    @inlinable package static var newest: UInt16 { 4 }
+
+    // MARK: Version 0.1.0
+
+    /// What every release supports.
+    @inlinable package static var initial: UInt16 { 1 }
+
+    // MARK: Version 0.2.0
+
+    /// Nodes exchange their clock readings and disk conditions.
+    @inlinable package static var pulses: UInt16 { 2 }
+    /// The control group stores Redis users and revoked tokens.
+    @inlinable package static var clusterRecords: UInt16 { 2 }
+    /// The cluster remembers the nodes that were removed by force.
+    @inlinable package static var formerMembers: UInt16 { 2 }
+    /// Nodes forward admin requests to each other.
+    @inlinable package static var adminForwarding: UInt16 { 2 }
+    /// Idle rooms are deleted, and old messages are moved forward in the log.
+    @inlinable package static var roomCleanup: UInt16 { 2 }
+    /// Publications name their sender.
+    @inlinable package static var senderNames: UInt16 { 2 }
+    /// Large Redis commands and replies travel in parts.
+    @inlinable package static var largeCommands: UInt16 { 2 }
+    /// Lua scripts and functions.
+    @inlinable package static var scripting: UInt16 { 2 }
+    /// The geospatial commands.
+    @inlinable package static var geo: UInt16 { 2 }
+    /// The HyperLogLog commands.
+    @inlinable package static var hyperLogLog: UInt16 { 2 }
+    /// Hash fields can expire.
+    @inlinable package static var fieldExpiry: UInt16 { 2 }
+    /// Key categories are replicated.
+    @inlinable package static var keyCategories: UInt16 { 2 }
+    /// Keys can be exported as an RDB file.
+    @inlinable package static var keyExport: UInt16 { 2 }
+    /// The second format and rule set of keys: snapshots, memory costs, scan cursors and eviction.
+    @inlinable package static var keyspaceV2: UInt16 { 2 }
+
+    // MARK: Version 0.3.0
+
+    /// Pulses report a shortage of memory.
+    @inlinable package static var memoryReports: UInt16 { 3 }
+    /// The cluster agrees on the settings that must be the same on all nodes.
+    @inlinable package static var sharedSettings: UInt16 { 3 }
+    /// Owners know who is in their rooms.
+    @inlinable package static var presence: UInt16 { 3 }
+    /// Owners answer reads under a lease.
+    @inlinable package static var readLeases: UInt16 { 3 }
+    /// Scheduled messages, keyed rooms and clearing a history.
+    @inlinable package static var roomOperations: UInt16 { 3 }
+    /// Nodes report which replicas are missing.
+    @inlinable package static var replicaCounts: UInt16 { 3 }
+    /// Leaders compare the digests of their replicas.
+    @inlinable package static var replicaComparison: UInt16 { 3 }
+    /// A replica that may have lost entries says so when it votes.
+    @inlinable package static var doubtfulVotes: UInt16 { 3 }
+    /// Parts of a large reply carry its size, and long reads are answered in parts.
+    @inlinable package static var sizedReplyParts: UInt16 { 3 }
+    /// Named cursors belong to a user, and too many of them have an error of their own.
+    @inlinable package static var userCursors: UInt16 { 3 }
+    /// Relays send the changes of their patterns instead of the whole list.
+    @inlinable package static var patternDeltas: UInt16 { 3 }
+    /// Nodes serve backups.
+    @inlinable package static var backup: UInt16 { 3 }
+    /// Calls about connections reach all nodes.
+    @inlinable package static var sessionCalls: UInt16 { 3 }
+    /// Publications carry their sender's connection info.
+    @inlinable package static var senderInfo: UInt16 { 3 }
+    /// Scripts follow their caller's channel limits.
+    @inlinable package static var scriptLimits: UInt16 { 3 }
+    /// The third format and rule set of keys: packed values, and more that scripts may call.
+    @inlinable package static var keyspaceV3: UInt16 { 3 }
+
+    // MARK: Version 0.4.0
+
+    /// Message ids outlive epochs, commands have authors, and cursors keep their failed attempts.
+    @inlinable package static var messageIdentity: UInt16 { 4 }
+    /// A full link drops more of the traffic that its receiver can ask for again.
+    @inlinable package static var linkShedding: UInt16 { 4 }
+    /// Replies note that a script has flushed keys.
+    @inlinable package static var scriptAudit: UInt16 { 4 }
+    /// Replicas report that they are replaying their log.
+    @inlinable package static var replayReports: UInt16 { 4 }
+    /// Rooms expire in bounded steps.
+    @inlinable package static var pacedExpiry: UInt16 { 4 }
+    /// Nodes exchange their quota usage.
+    @inlinable package static var quotas: UInt16 { 4 }
+    /// A node of a Redis stream has at most 4,096 entries.
+    @inlinable package static var boundedStreamNodes: UInt16 { 4 }
+}
