@@ -206,7 +206,6 @@ package struct BrokerSettings: Sendable {
     /// try a new release, because older programs can no longer join once it is raised.
     package var highestFeatureLevel = UInt16.max
 
-
     package enum KeyAck: Sendable {
         /// After a majority has it.
         case quorum

@@ -244,7 +244,9 @@ final class ShardContext {
     private func hasRoom(_ node: NodeID) -> Bool {
         guard node != settings.node else { return disk != .full }
         // Before feature level 2, a node with a full disk only reports that it takes no leadership.
-        return peers.contains { $0.id == node && $0.hasRoom && ($0.mayLead || control.featureLevel >= FeatureLevel.pulses) }
+        return peers.contains {
+            $0.id == node && $0.hasRoom && ($0.mayLead || control.featureLevel >= FeatureLevel.pulses)
+        }
     }
 }
 

@@ -56,7 +56,7 @@ extension Partition {
     }
 
     @Test("messages are published at their time and not before, those of one moment in the order of their scheduling")
-    func operation() throws {
+    func order() throws {
         var partition = try make()
         #expect(try partition.schedule("late", after: 200) == .scheduled(partition.now + 200))
         let names = (0..<40).map { "m\($0)" }
@@ -91,7 +91,9 @@ extension Partition {
         try partition.schedule("x", after: 10)
         let cancel = RoomOperation.cancel(room, id: Array("x".utf8))
         #expect(
-            try [partition.perform(cancel, relay: 5), partition.perform(cancel, relay: 5)] == [.removed(1), .removed(1)]
+            try [partition.perform(cancel, relay: 5), partition.perform(cancel, relay: 5)] == [
+                .removed(1), .removed(1),
+            ]
         )
         for id in ["y", "twin"] { try partition.schedule(id, after: 10, key: "once") }
         try partition.pass(10)

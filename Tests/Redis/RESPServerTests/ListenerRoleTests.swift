@@ -245,7 +245,8 @@ struct ListenerRoleTests {
         for number in 0..<3 {
             let server = try await LocalRESPServer.start(settings: settings, faces: faces.map(\.listenerRole))
             servers.append(server)
-            for (row, listenerRole) in faces.enumerated() where listenerRole.listenerRole != .replica || replicaPortOffset > 0 {
+            for (row, listenerRole) in faces.enumerated()
+            where listenerRole.listenerRole != .replica || replicaPortOffset > 0 {
                 clients["10.0.0.\(number + 1):\(listenerRole.port)"] = try RESPClient(server.port(row))
             }
         }

@@ -35,7 +35,10 @@ struct BackendTests {
         let url = try #require(HTTPURL("http://127.0.0.1:\(backend.port)/connect"))
         let loop = node.shards[0]
         await node.onLoop { _, edge in
-            let fields = BackendAuthorizer.Fields(passed: ["Cookie", "User-Agent", "Host"], emulated: ["Authorization"])
+            let fields = BackendAuthorizer.Fields(
+                passed: ["Cookie", "User-Agent", "Host"],
+                emulated: ["Authorization"]
+            )
             guard let authority = try? BackendAuthorizer(url, fields, on: loop) else { return }
             edge.use(authority)
             edge.namesSenders = true

@@ -102,8 +102,8 @@ struct SessionCallTests {
         let all = try ["carl", "ann", "bob"].map { try connect(node, $0) }
         for room in ["a:1", "b:1"] { _ = all[2].client.ask(#"{"id":2,"subscribe":{"channel":"\#(room)"}}"#, id: 2) }
         _ = all[1].client.ask(#"{"id":2,"subscribe":{"channel":"a:1"}}"#, id: 2)
-        for (operation, first) in [("age", 0), ("user", 1), ("rooms", 2)] {
-            let list = try call(node, "connections", #"{"sort":"\#(operation)","limit":1}"#)
+        for (order, first) in [("age", 0), ("user", 1), ("rooms", 2)] {
+            let list = try call(node, "connections", #"{"sort":"\#(order)","limit":1}"#)
             #expect(all.indices.filter { list.contains(all[$0].id) } == [first] && list.contains(#""total":3"#))
         }
         #expect(

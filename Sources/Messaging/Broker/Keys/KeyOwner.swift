@@ -218,7 +218,8 @@ final class KeyOwner: Owner {
         let effort = effort(ofBatch: batch[...])
         // The reply to a script may have to wait for rooms on other shards or nodes.
         let hasAllRooms = context.settings.shards == 1 && context.peers.isEmpty
-        guard effort < context.settings.slowElements, hasAllRooms || !batch.withUnsafeBytes(KeyBatch.mayRunScript) else {
+        guard effort < context.settings.slowElements, hasAllRooms || !batch.withUnsafeBytes(KeyBatch.mayRunScript)
+        else {
             return nil
         }
         let uses = withKeys { $0.takeUses() }
@@ -318,7 +319,8 @@ final class KeyOwner: Owner {
     override func tellEffects() { tell(effects) }
 
     private func notingFlushes(_ effects: [KeyPartition.Effect]) -> [KeyPartition.Effect] {
-        effects.count > 1 && context.control.featureLevel >= FeatureLevel.scriptAudit ? ScriptNote.notingFlushes(effects) : effects
+        effects.count > 1 && context.control.featureLevel >= FeatureLevel.scriptAudit
+            ? ScriptNote.notingFlushes(effects) : effects
     }
 
     private func tell(_ effects: [KeyPartition.Effect]) {
@@ -379,7 +381,8 @@ final class KeyOwner: Owner {
         for var message in results {
             guard let node = streams.node(of: message.relay) else { continue }
             if node != context.settings.node {
-                let waiting = context.control.featureLevel >= FeatureLevel.linkShedding ? context.bytesWaiting(for: node) : 0
+                let waiting =
+                    context.control.featureLevel >= FeatureLevel.linkShedding ? context.bytesWaiting(for: node) : 0
                 for (row, result) in message.results.enumerated() {
                     let isDeferred = context.settings.link.defersReply(bytes: result.outcome.byteCount, behind: waiting)
                     guard isDeferred || !result.outcome.fitsFrame else { continue }
@@ -605,7 +608,9 @@ final class KeyOwner: Owner {
         guard let time = admit(read) else { return }
         // This node can decode what its own shim has encoded. A peer of another version may send a unit that it cannot
         // decode, and gets the outcome `.unknown`.
-        let outcome = read.batch.withUnsafeBytes { batch in withKeys { try? $0.read(batch, from: read.relay, now: time) } }
+        let outcome = read.batch.withUnsafeBytes { batch in
+            withKeys { try? $0.read(batch, from: read.relay, now: time) }
+        }
         reply(outcome ?? .unknown, to: read)
     }
 
@@ -626,7 +631,8 @@ final class KeyOwner: Owner {
     private func goesInParts(_ outcome: KeyOutcome, _ read: Read) -> Bool {
         guard outcome.byteCount > LongReplies.wholeReadBytes else { return false }
         return !outcome.fitsFrame
-            || context.control.featureLevel >= FeatureLevel.sizedReplyParts && read.batch.first == KeyBatch.Kind.commands.rawValue
+            || context.control.featureLevel >= FeatureLevel.sizedReplyParts
+                && read.batch.first == KeyBatch.Kind.commands.rawValue
     }
 
     private func reply(_ outcome: KeyOutcome, to asker: Read.Asker) {
@@ -639,7 +645,9 @@ final class KeyOwner: Owner {
     /// Keeps replies that are too long for a frame, so that the relay can fetch them. Returns false if that is not
     /// possible.
     private func keep(_ outcome: KeyOutcome, as name: LongReplies.Name) -> Bool {
-        guard context.control.featureLevel >= FeatureLevel.largeCommands, case .replied(let bytes) = outcome else { return false }
+        guard context.control.featureLevel >= FeatureLevel.largeCommands, case .replied(let bytes) = outcome else {
+            return false
+        }
         return longReplies.keep(bytes, as: name, at: now)
     }
 

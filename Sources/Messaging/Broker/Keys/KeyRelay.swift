@@ -226,7 +226,9 @@ final class KeyRelay: Relay {
     }
 
     /// True if an outcome that is unknown here may still be known to the owner.
-    private var fetchesParts: Bool { context.control.featureLevel >= FeatureLevel.largeCommands && owner != context.settings.node }
+    private var fetchesParts: Bool {
+        context.control.featureLevel >= FeatureLevel.largeCommands && owner != context.settings.node
+    }
 
     // MARK: Clients that cache keys
 

@@ -63,7 +63,8 @@ extension Broker {
 
     /// Tells each new control leader what this node's file says, and once more over each new link.
     private func tellSettings() {
-        guard control.featureLevel >= FeatureLevel.sharedSettings, let replica = context.replicas.control, let leader = replica.raft.leader,
+        guard control.featureLevel >= FeatureLevel.sharedSettings, let replica = context.replicas.control,
+            let leader = replica.raft.leader,
             let peer = peers.first(where: { $0.id == leader && $0.isUp })
         else { return }
         let term = replica.raft.term

@@ -132,7 +132,8 @@ final class PresenceRelay {
     private func flush(isTick: Bool = false) {
         let timeout = context.settings.presenceResend
         guard let call, feed != nil else {
-            guard helloAt <= context.now, relay.owner != nil, context.control.featureLevel >= FeatureLevel.presence else { return }
+            guard helloAt <= context.now, relay.owner != nil, context.control.featureLevel >= FeatureLevel.presence
+            else { return }
             helloAt = context.now + timeout
             return send(.hello)
         }

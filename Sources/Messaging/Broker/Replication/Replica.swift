@@ -102,7 +102,8 @@ final class Replica {
 
     /// Tells the other nodes whether this replica is replaying. They understand it from feature level 4 on.
     func tellReplay() {
-        guard max(context.control.featureLevel, context.settings.agreedFeatureLevel) >= FeatureLevel.replayReports else { return }
+        guard max(context.control.featureLevel, context.settings.agreedFeatureLevel) >= FeatureLevel.replayReports
+        else { return }
         context.broadcast(.replaying(group, isOn: replay.isReplaying))
     }
 

@@ -537,7 +537,9 @@ final class RoomRelay: Relay {
 
     private func tellAllPatterns(token: UInt64) {
         // Older owners know no other message.
-        guard context.control.featureLevel >= FeatureLevel.patternDeltas else { return send(.patterns(partition, token: token, patterns.all)) }
+        guard context.control.featureLevel >= FeatureLevel.patternDeltas else {
+            return send(.patterns(partition, token: token, patterns.all))
+        }
         send(.patternChanges(partition, token: token, patterns.whole(at: now)))
     }
 

@@ -48,7 +48,8 @@ package struct LinkLimits: Sendable {
         case .publications(let partition, let room, let epoch, _) where waiting > publications:
             guard epoch != 0 else { return .drop }
             // Older relays would not notice the loss before the room's next message.
-            return featureLevel >= FeatureLevel.linkShedding ? .replace(.publications(partition, room, epoch: epoch, [])) : .send
+            return featureLevel >= FeatureLevel.linkShedding
+                ? .replace(.publications(partition, room, epoch: epoch, [])) : .send
         case .fetched(var reply) where bytes >= smallPayload:
             // Relays of all versions repeat the read after this status. They would pass `.busy` on to the client.
             (reply.status, reply.publications) = (.notOwner(nil), [])

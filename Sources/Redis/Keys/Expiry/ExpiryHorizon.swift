@@ -27,7 +27,8 @@ package struct ExpiryHorizon {
         return firstDeadline <= time && ExpiryHorizon.meetsExpiry(batch, until: time, &keys.keyspace)
     }
 
-    private static func meetsExpiry(_ batch: UnsafeRawBufferPointer, until time: Int64, _ keys: inout Keyspace) -> Bool {
+    private static func meetsExpiry(_ batch: UnsafeRawBufferPointer, until time: Int64, _ keys: inout Keyspace) -> Bool
+    {
         let (commands, logTime) = (keys.commands, keys.now)
         func expires(_ database: Int, _ key: UnsafeRawBufferPointer) -> Bool {
             keys.databases[database].hasDeadline(key, after: logTime, until: time)

@@ -18,7 +18,9 @@ extension Keyspace {
     /// keyspace itself.
     package var memoryEstimate: Int { Keyspace.emptyBytes + keyBytes + parts.byteCount }
 
-    var costs: MemoryCosts { level >= Keyspace.packingLevel ? .current : level >= FeatureLevel.keyspaceV2 ? .second : .first }
+    var costs: MemoryCosts {
+        level >= Keyspace.packingLevel ? .current : level >= FeatureLevel.keyspaceV2 ? .second : .first
+    }
 
     /// Raises the feature level, with which the estimate changes.
     mutating func raise(to level: UInt16) {
@@ -37,7 +39,9 @@ extension Keyspace {
     /// without a limit would make appends quadratic.
     var streamConfiguration: KeyspaceConfiguration {
         var bounded = configuration
-        if level >= FeatureLevel.boundedStreamNodes, !(1...4096 ~= bounded.streamNodeMaxEntries) { bounded.streamNodeMaxEntries = 4096 }
+        if level >= FeatureLevel.boundedStreamNodes, !(1...4096 ~= bounded.streamNodeMaxEntries) {
+            bounded.streamNodeMaxEntries = 4096
+        }
         return bounded
     }
 

@@ -19,10 +19,14 @@ extension Keyspace {
     /// - Parameter wrote: called after each key. It may take out what has been written.
     package func encodeSnapshot(into writer: inout ByteWriter, wrote: (inout ByteWriter) -> Void = { _ in }) {
         assert(
-            level >= FeatureLevel.keyspaceV2 || scripts.isUntouched && functions.isEmpty && parts.isEmpty && categories.isEmpty,
+            level >= FeatureLevel.keyspaceV2
+                || scripts.isUntouched && functions.isEmpty && parts.isEmpty && categories.isEmpty,
             "none of these is there at feature level 1"
         )
-        writer.write(level >= FeatureLevel.keyspaceV3 ? Keyspace.newest : level >= FeatureLevel.keyspaceV2 ? Keyspace.second : Keyspace.first)
+        writer.write(
+            level >= FeatureLevel.keyspaceV3
+                ? Keyspace.newest : level >= FeatureLevel.keyspaceV2 ? Keyspace.second : Keyspace.first
+        )
         if level >= FeatureLevel.keyspaceV2 { writer.writeVarint(UInt64(level)) }
         writer.write(seed)
         writer.write(now)
@@ -86,7 +90,8 @@ extension Keyspace {
             }
             let expires =
                 try form >= Keyspace.second
-                ? ExpiryQueue(from: &reader) : ExpiryQueue(from: &reader, objects, keepsNames: level == FeatureLevel.initial)
+                ? ExpiryQueue(from: &reader)
+                : ExpiryQueue(from: &reader, objects, keepsNames: level == FeatureLevel.initial)
             databases[number] = Database(objects: objects, expires: expires)
             databases[number].findHashDeadlines()
             keyBytes += byteCount(of: number)

@@ -408,7 +408,9 @@ package struct Keyspace: Sendable {
     }
 
     private mutating func noteStaleDeadline(_ database: Int, _ key: [UInt8]) {
-        databases[database].expires.cancelled(level >= FeatureLevel.keyspaceV2 ? nil : (databases[database].objects.hash(of: key), key))
+        databases[database].expires.cancelled(
+            level >= FeatureLevel.keyspaceV2 ? nil : (databases[database].objects.hash(of: key), key)
+        )
     }
 
     /// Returns the deadline in milliseconds since 1970, 0 if the key has none, or nil if the key is missing.

@@ -110,7 +110,9 @@ extension Keyspace {
     mutating func assembled(
         _ commands: [(database: Int, arguments: [[UInt8]])]
     ) -> [(database: Int, arguments: [[UInt8]])]? {
-        guard level >= FeatureLevel.largeCommands, commands.contains(where: { Keyspace.isRun($0.arguments) }) else { return commands }
+        guard level >= FeatureLevel.largeCommands, commands.contains(where: { Keyspace.isRun($0.arguments) }) else {
+            return commands
+        }
         var whole = commands
         var isWhole = true
         // All of them are taken, because none of them will be needed again.

@@ -101,7 +101,10 @@ enum FunctionCommands {
                 summary: "Returns all libraries as one payload.",
                 level: FeatureLevel.scripting
             ) { (keys, _, reply) in reply.bulk(RedisDump.encode(libraries: keys.functions.all.map(\.source))) },
-            .help("function", since: "7.0.0", categories: [.slow, .scripting], level: FeatureLevel.scripting) { _, _, reply in
+            .help("function", since: "7.0.0", categories: [.slow, .scripting], level: FeatureLevel.scripting) {
+                _,
+                _,
+                reply in
                 reply.help("FUNCTION", help)
             },
             Command(

@@ -119,7 +119,10 @@ enum ScriptCommands {
                 keys.scripts.removeAll()
                 reply.ok()
             },
-            .help("script", since: "5.0.0", categories: [.slow, .scripting], level: FeatureLevel.scripting) { _, _, reply in
+            .help("script", since: "5.0.0", categories: [.slow, .scripting], level: FeatureLevel.scripting) {
+                _,
+                _,
+                reply in
                 reply.help("SCRIPT", help)
             },
             Command(

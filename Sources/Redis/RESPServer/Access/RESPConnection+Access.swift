@@ -135,7 +135,9 @@ extension RESPConnection {
     /// monitor.
     func scriptRules(needsLimits: Bool) -> ScriptRules {
         var rules = user.allowsEverything ? [] : ScriptCaller.limiting([], to: user.scriptRules)
-        guard shard.broker.featureLevel >= FeatureLevel.scriptLimits else { return ScriptRules(arguments: rules, hasLimits: false) }
+        guard shard.broker.featureLevel >= FeatureLevel.scriptLimits else {
+            return ScriptRules(arguments: rules, hasLimits: false)
+        }
         if shard.isMonitored { rules = ScriptCaller.telling(rules) }
         if needsLimits { rules = rules.isEmpty ? shard.scriptLimits : shard.scriptLimits + rules }
         return ScriptRules(arguments: rules, hasLimits: true)

@@ -1,5 +1,5 @@
-import Primitives
 import Keys
+import Primitives
 
 /// All commands with their handlers. A command's index in the arrays is its row.
 final class CommandRegistry: Sendable {

@@ -310,7 +310,8 @@ extension CommandContext {
                 keyspace += [Array(name.utf8), Array(value.utf8)]
             } else if let parameter = ConfigParameter.find(name) {
                 // A fixed parameter may be set to the value that it already has.
-                if case .fixed = parameter.kind, ConfigParameter.isSame(value, parameter.value(settings, listenerRole.listener))
+                if case .fixed = parameter.kind,
+                    ConfigParameter.isSame(value, parameter.value(settings, listenerRole.listener))
                 {
                     continue
                 }

@@ -1,5 +1,5 @@
-import Primitives
 import Keys
+import Primitives
 
 extension ServerCommands {
     /// Commands with subcommands. The handler of each command distinguishes them.

@@ -54,7 +54,8 @@ struct BatchBuilder {
     /// Returns true if a command with these arguments needs another unit. One that may block stays alone in its own.
     @inline(__always)
     func isFull(for arguments: [Range<Int>], _ budget: FlightBudget) -> Bool {
-        ticket != 0 || rows.count >= budget.batchCommands || arguments.reduce(size) { $0 + $1.count } >= budget.batchBytes
+        ticket != 0 || rows.count >= budget.batchCommands
+            || arguments.reduce(size) { $0 + $1.count } >= budget.batchBytes
     }
 
     /// `room` is the expected size in bytes.

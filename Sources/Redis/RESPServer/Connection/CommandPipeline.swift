@@ -243,7 +243,10 @@ struct CommandPipeline {
             stage = bypassesLog ? .read : .logged
         } else {
             stage = .blocking
-            blocker = Blocker(ticket: KeyTicket(number: batch.ticket, partition: batch.partition), row: Int(batch.rows[0]))
+            blocker = Blocker(
+                ticket: KeyTicket(number: batch.ticket, partition: batch.partition),
+                row: Int(batch.rows[0])
+            )
         }
         return (lastRequest, bypassesLog)
     }

@@ -155,7 +155,8 @@ extension RESPConnection {
             switch queued.place ?? place(queued.row, queued.arguments) {
             case .partition(let partition, let slot):
                 guard let slot else { continue }
-                if let known = home, known.partition != partition || listenerRole.kind == .cluster && known.slot != slot {
+                if let known = home, known.partition != partition || listenerRole.kind == .cluster && known.slot != slot
+                {
                     return fail(ListenerRole.crossSlot)
                 }
                 home = (partition, slot)

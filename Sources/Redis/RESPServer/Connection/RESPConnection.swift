@@ -45,7 +45,13 @@ final class RESPConnection: ByteStreamHandler {
     /// True if a drain has told the client to go. No more commands are taken, except those of an open transaction.
     private var isLeaving = false
 
-    init(shard: RESPEdge, stream: any ByteStreamOutput, session: SessionID, listenerRole: ListenerRole, client: ClientFacts) {
+    init(
+        shard: RESPEdge,
+        stream: any ByteStreamOutput,
+        session: SessionID,
+        listenerRole: ListenerRole,
+        client: ClientFacts
+    ) {
         self.shard = shard
         self.stream = stream
         self.session = session
@@ -159,7 +165,8 @@ final class RESPConnection: ByteStreamHandler {
     /// Returns false if the command in `parser.arguments` was not taken. It is then offered again.
     private func dispatch(_ input: UnsafeRawBufferPointer) -> Bool {
         let ranges = parser.arguments
-        guard let called = table.find(UnsafeRawBufferPointer(rebasing: input[ranges[0]])), listenerRole.shows(called) else {
+        guard let called = table.find(UnsafeRawBufferPointer(rebasing: input[ranges[0]])), listenerRole.shows(called)
+        else {
             return refuse(nil, unknownCommand(input, ranges))
         }
         guard table.rows[called].accepts(argumentCount: ranges.count) else {

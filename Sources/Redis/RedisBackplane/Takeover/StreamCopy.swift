@@ -23,7 +23,13 @@ package struct StreamCopy: Sendable {
     package private(set) var hasGaps: Bool
 
     /// - Parameter history: the server's history of writes, or empty if it is unknown.
-    package init(_ room: RoomName, key: [UInt8], _ stream: StreamHead, history: String, featureLevel: UInt16 = FeatureLevel.messageIdentity) {
+    package init(
+        _ room: RoomName,
+        key: [UInt8],
+        _ stream: StreamHead,
+        history: String,
+        featureLevel: UInt16 = FeatureLevel.messageIdentity
+    ) {
         self.featureLevel = featureLevel
         self.room = room
         self.key = key

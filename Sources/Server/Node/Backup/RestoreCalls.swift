@@ -86,7 +86,8 @@ struct RestoreCalls: Sendable {
         switch error {
         case .notStored: refuse(409, "its namespace stores no messages: give it another class")
         case .messageTooLarge(let limit): refuse(409, "a message has more than the \(limit) bytes that the node takes")
-        case .operationsUnsupported: refuse(503, "the cluster is below feature level 3, or its rooms are still in Redis")
+        case .operationsUnsupported:
+            refuse(503, "the cluster is below feature level 3, or its rooms are still in Redis")
         case .noQuorum: refuse(503, "a partition has no majority: see vencejo status")
         case .noRoom: refuse(503, "the disks are full")
         default: refuse(503, "the cluster is too busy (\(error))")

@@ -160,7 +160,8 @@ final class ClusterMembers: @unchecked Sendable {
             hasSeeds || addresses.listed.contains { $0.id == name }
         }
         known.withLock { [strangers] in $0.strangers = strangers }
-        guard strangers.names != before, let problem = SplitBrainDetector.problem(strangers.names, own: name(of: own)) else {
+        guard strangers.names != before, let problem = SplitBrainDetector.problem(strangers.names, own: name(of: own))
+        else {
             return
         }
         events.append(kind: "member", problem)

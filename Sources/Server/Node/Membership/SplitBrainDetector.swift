@@ -22,7 +22,8 @@ struct SplitBrainDetector: Sendable {
                 && isExpected(member.metadata.name)
         }
         since = Dictionary(strangers.map { ($0.node, since[$0.node] ?? now) }) { first, _ in first }
-        names = strangers.filter { now - (since[$0.node] ?? now) >= SplitBrainDetector.timeout }.map(\.metadata.name).sorted()
+        names = strangers.filter { now - (since[$0.node] ?? now) >= SplitBrainDetector.timeout }.map(\.metadata.name)
+            .sorted()
     }
 
     /// What is wrong, and what to do. Nil if there are no such nodes.

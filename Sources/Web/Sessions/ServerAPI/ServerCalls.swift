@@ -283,7 +283,8 @@ struct ServerCalls {
         let rules = edge.namespaces.table(edge.namespaces.row(of: room)) ?? TableRules()
         // Otherwise, anybody could set the keys of others here.
         guard identity.isBackend || rules.clientKey == .any else { return refuseWithoutKey(identity) }
-        let discardsLetter = identity.isBackend && request.isRemoval && edge.configuration.deadLetterRooms.contains(room)
+        let discardsLetter =
+            identity.isBackend && request.isRemoval && edge.configuration.deadLetterRooms.contains(room)
         if !discardsLetter,
             let refusal = edge.publishRefusal(
                 of: room,

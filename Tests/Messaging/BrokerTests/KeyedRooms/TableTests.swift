@@ -139,7 +139,9 @@ import Testing
         let session = try #require(cluster.broker(node).hub.openSession())
         func run(_ commands: String...) {
             var batch = KeyBatch(kind: .commands)
-            batch.items = commands.map { .command(database: 0, arguments: $0.utf8.split(separator: 32).map(Array.init)) }
+            batch.items = commands.map {
+                .command(database: 0, arguments: $0.utf8.split(separator: 32).map(Array.init))
+            }
             let token = RequestToken(session: session, command: 1)
             cluster.broker(node).execute(token, keyPartition: 0, batch: batch.encoded(), isReadOnly: false)
         }

@@ -193,7 +193,9 @@ import Testing
         for number in 1...3 { cluster.broker(number).onDisk(.full) }
         run(2000, client)
         let publish = client.publish("a", "more")
-        let operations = [RoomOperation.clear(RoomName("a")), .cancel(RoomName("a"), id: [1])].map { client.perform($0) }
+        let operations = [RoomOperation.clear(RoomName("a")), .cancel(RoomName("a"), id: [1])].map {
+            client.perform($0)
+        }
         let commands = ["SET k w", "DEL k", "FLUSHALL"].map { client.execute($0) }
         run(200, client)
         #expect(client.published[publish] == .failure(.noRoom))

@@ -50,7 +50,9 @@ struct WorkScene {
     /// The message's text is its id, followed by `padding` blanks.
     func schedule(_ id: String, in room: String, after delay: UInt64, padding: Int = 0) {
         let body = MessageBody(payload: (Array(id.utf8) + [UInt8](repeating: 32, count: padding))[...]).encoded()
-        client.perform(.schedule(RoomName(room), ScheduledMessage(id: Array(id.utf8), due: 0, body: body), delay: delay))
+        client.perform(
+            .schedule(RoomName(room), ScheduledMessage(id: Array(id.utf8), due: 0, body: body), delay: delay)
+        )
     }
 
     func set(_ key: String, in room: String, bytes: Int = 1, _ terms: TableTerms = TableTerms()) {

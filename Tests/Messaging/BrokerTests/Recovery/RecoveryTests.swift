@@ -33,7 +33,8 @@ import Testing
         Membership(voters: voters.map { NodeID(UInt64($0)) }, outgoing: outgoing.map { NodeID(UInt64($0)) })
     }
 
-    private static func copy(_ group: Int, _ memberships: Membership..., last: LogIndex, term: Term) -> SurvivingReplica {
+    private static func copy(_ group: Int, _ memberships: Membership..., last: LogIndex, term: Term) -> SurvivingReplica
+    {
         SurvivingReplica(
             group: GroupID(rawValue: UInt32(group)),
             memberships: memberships,

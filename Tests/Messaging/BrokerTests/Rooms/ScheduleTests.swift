@@ -46,6 +46,10 @@ import Testing
         let commands = [client.perform(operation("x", after: 0)), client.perform(.clear(RoomName("later")))]
         cluster.run(milliseconds: 100)
         MiniClient.deliver(cluster, [client])
-        #expect(commands.map { client.published[$0] } == [.failure(.operationsUnsupported), .failure(.operationsUnsupported)])
+        #expect(
+            commands.map { client.published[$0] } == [
+                .failure(.operationsUnsupported), .failure(.operationsUnsupported),
+            ]
+        )
     }
 }

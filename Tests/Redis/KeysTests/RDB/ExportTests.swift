@@ -15,7 +15,8 @@ import Testing
         var parts = 0
         _ = export.begin(functions: [UInt8](repeating: 0, count: 10))
         while let question = export.question {
-            let batch = try question.batch.withUnsafeBytes { bytes throws(DecodeError) in try KeyBatch(decoding: bytes) }
+            let batch = try question.batch.withUnsafeBytes { bytes throws(DecodeError) in try KeyBatch(decoding: bytes)
+            }
             guard case .command(let database, let arguments)? = batch.items.first else { break }
             var reply = RESPWriter()
             try redis.keys.exportRows(Call(arguments, database: database, waiter: nil), &reply)

@@ -77,7 +77,8 @@ extension Simulation {
         if let reason = objection(of: peer, to: process) {
             return search.refused("refused by the peer: \(reason)", at: now)
         }
-        let theirs = peer.bootstrap?.search.introduction ?? Introduction(standing: .member, cluster: newestControl?.cluster)
+        let theirs =
+            peer.bootstrap?.search.introduction ?? Introduction(standing: .member, cluster: newestControl?.cluster)
         if let reason = search.refusal(of: peer.name, theirs) {
             return fail("node \(node.id) refuses \(peer.id): \(reason)")
         }

@@ -308,7 +308,9 @@ extension Keyspace {
             let options = try ClaimOptions(call, now: keys.now)
             if stream[group: group].lastID < options.lastID {
                 // This is how Redis tells its replicas of an entry that a group has read. They have to count it.
-                if keys.level >= FeatureLevel.keyspaceV3, options.isForced, options.isJustID { stream.advance(group, over: options.lastID) }
+                if keys.level >= FeatureLevel.keyspaceV3, options.isForced, options.isJustID {
+                    stream.advance(group, over: options.lastID)
+                }
                 stream[group: group].lastID = options.lastID
             }
             // As in Redis 7.2. Redis 7.0 only does this if there is something to claim.

@@ -209,7 +209,8 @@ extension Keyspace {
         } catch {
             // A client that had to wait gets the same error as one that asks now, as in Redis 7.2. Version 0.1.0 had
             // the text of Redis 7.0.
-            throw call.isRetry && level < FeatureLevel.keyspaceV2 ? .message("UNBLOCKED the stream key no longer exists") : error
+            throw call.isRetry && level < FeatureLevel.keyspaceV2
+                ? .message("UNBLOCKED the stream key no longer exists") : error
         }
         guard let stream, stream.find(group: group) != nil else {
             let name = String(decoding: group, as: UTF8.self)
