@@ -96,3 +96,56 @@ package struct AppendReply: Equatable, Sendable {
         self.hintTerm = hintTerm
     }
 }
+
+extension AppendRequest {
+    /// The index of the last entry, or `previousIndex` if there is none.
+    var lastIndex: LogIndex { previousIndex + LogIndex(entries.count) }
+
+    /// Whether a leader of `term` could have sent this: consecutive indices, and terms that never decrease.
+    func isWellFormed(term: Term) -> Bool {
+        guard previousIndex <= LogIndex.max / 2 else { return false }
+        var index = previousIndex
+        var last = previousTerm
+        for entry in entries {
+            index += 1
+            guard entry.index == index, entry.term >= last else { return false }
+            last = entry.term
+        }
+        return last <= term
+    }
+}
+
+extension RaftMessage {
+    var isTransferVote: Bool {
+        if case .vote(let request) = body { return request.isTransfer }
+        return false
+    }
+}
+
+extension RaftMessage.Body {
+    /// Whether the message is a reply to a leader or candidate.
+    var isReply: Bool {
+        switch self {
+        case .preVoteReply, .voteReply, .doubtfulVote, .appendReply, .heartbeatReply: true
+        default: false
+        }
+    }
+
+    /// Whether the receiver relies on the sender to remember this message after a crash.
+    var requiresDurability: Bool {
+        switch self {
+        case .voteReply(granted: true), .doubtfulVote(isPreVote: false): true
+        case .appendReply(let reply): !reply.rejected
+        default: false
+        }
+    }
+
+    /// The reply that gives the current term to a sender with an older one, if it could otherwise be stuck forever.
+    var replyIfStale: Self? {
+        switch self {
+        case .append, .heartbeat, .snapshot: .heartbeatReply(context: 0)
+        case .preVote: .preVoteReply(granted: false)
+        default: nil
+        }
+    }
+}

@@ -1,56 +1,25 @@
 import Primitives
 
-/// The result of a proposal.
-package enum ProposeOutcome: Equatable, Sendable {
-    /// Appended to the leader's log, but not committed yet. If an entry with this term is applied at `index`, the
-    /// proposal is committed. If an entry with another term is applied there, it is lost.
-    case accepted(term: Term, index: LogIndex)
-    /// Not appended. Contains the leader if it is known.
-    case notLeader(NodeID?)
-    /// Not appended, because there are too many uncommitted bytes, the leadership is being transferred, or the
-    /// membership cannot be changed now: another change is pending, no entry of this term is committed yet, or the
-    /// change is invalid.
-    case busy
-}
-
-/// Counts messages and calls that were ignored because they violate the protocol. A growing count indicates a bug.
-package struct RaftAnomalies: Equatable, Sendable {
-    /// Messages for another node, with impossible numbers, or from a second leader of the same term.
-    package var malformedMessages: UInt64 = 0
-    /// Appends that would have changed a committed entry.
-    package var refusedTruncations: UInt64 = 0
-    /// Commit indices after the end of the log.
-    package var commitsBeyondLog: UInt64 = 0
-    /// Calls of `onAppended` for a write that is not pending.
-    package var unknownWrites: UInt64 = 0
-    /// Calls of `onEntriesRead` with entries that differ from the log: the log was truncated during the read, or the
-    /// disk is bad.
-    package var mismatchedReads: UInt64 = 0
-
-    package init() {}
-}
-
 /// One replica of a Raft group: a pure state machine with etcd/raft's contract, including asynchronous storage writes.
 ///
 /// Inputs are `tick`, `step`, `propose...`, `on...` and a few commands. All output comes from `takeReady(into:)`. There
-/// is no I/O, clock, thread or hidden randomness: time is an input, and the random generator gets a seed.
+/// is no I/O, clock, thread or hidden randomness: time is an input, and the random generator gets a seed. This type
+/// changes roles and routes each input to its parts, which own the rest of the state.
 ///
 /// Sources: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (extended version); Ongaro's
 /// thesis (4.3 joint membership, 6.4 ReadIndex, 9.6 PreVote, 10.2.1 parallel writes); etcd-io/raft.
 ///
 /// Choices and differences from etcd/raft:
-/// - PreVote and CheckQuorum are always on. Read leases do not rest on them, but on promises. See `ReadLease`.
-/// - Replicas may hold back what no commit waits for. See `releaseDeferred`.
-/// - A candidate sends its vote requests only when its log is durable (etcd sends them at once). Otherwise it could
-///   crash, lose entries, and be elected with votes for its former log. The requests do not wait for the candidate's
-///   own vote, but it only becomes leader once that is durable, too.
+/// - PreVote and CheckQuorum are always on. Read leases do not rely on them, but on promises. See `ReadLease`.
+/// - Replicas may defer work that no commit waits for. See `releaseDeferred`.
+/// - A candidate requests votes only once its log is durable, whereas etcd does not wait. See `Voter.campaign`.
 /// - Appends are built in `takeReady`, so that all proposals of one turn share one message per follower.
 /// - ReadIndex numbers its own rounds instead of relying on the callers' contexts. See `ReadIndex`.
 /// - Storage confirmations are matched to writes, not to terms. See `PendingWrites`.
 /// - Committed entries are applied only when they are also durable on this node.
 /// - A replica is a large value. Mutating it in place costs nothing, but a getter on a class's property copies it
 ///   (about twenty retains). Shells therefore remember which replicas they have touched, instead of polling `hasReady`
-///   of all.
+///   on all of them, and some queries are `mutating` although they change nothing.
 /// - No message from a peer can trap, or change anything at or below the commit index. Impossible input is ignored and
 ///   counted in `anomalies`.
 package struct RaftNode: Sendable {
@@ -58,118 +27,43 @@ package struct RaftNode: Sendable {
     package let group: GroupID
     package let settings: RaftSettings
 
-    package internal(set) var role: Role = .follower
-    package internal(set) var term: Term
+    package private(set) var role: Role = .follower
+    package private(set) var term: Term
     /// The leader of `term`, or nil if unknown.
-    package internal(set) var leader: NodeID?
+    package private(set) var leader: NodeID?
     /// The applied membership.
-    package internal(set) var membership: Membership
-    /// Part of the acknowledged log is missing and being repaired. The replica does not vote, pre-vote or campaign,
-    /// unless only the end of the log may be missing (`mayLackEnd`).
-    package internal(set) var isFaulty: Bool
-    /// The log has no holes, but may lack its newest entries and votes. Until the replica is repaired, its vote only
-    /// counts if all voters agree: then the most complete log wins, and there is nobody left who could know more.
-    package internal(set) var mayLackEnd: Bool
-    /// The log has holes, in a directory that was restored as a whole. The replica cannot lead, and nobody can use what
-    /// it has, so it agrees with whatever all others agree on. Example: an image was taken while the node wrote.
-    let agreesWithAll: Bool
-    /// This leader was elected by all voters, but not by a majority of those that have everything they acknowledged.
-    /// Entries may be lost that a former leader had committed.
-    package internal(set) var leadsInDoubt = false
-    /// Voters that do not exist any more. All others can agree without them. Example: the disk of node 3 was replaced,
-    /// and a replica that was restored a moment later does not know yet that the change of members is committed.
+    package private(set) var membership: Membership
+    /// This leader needed doubtful or excused votes to win, so entries that an earlier leader committed may be lost.
+    package private(set) var leadsInDoubt = false
+    package private(set) var anomalies = RaftAnomalies()
+    /// Voters that no longer exist, so a unanimous vote does not need them. Example: node 3's disk was replaced, and a
+    /// replica that was restored a moment later does not know yet that the membership change is committed.
     package var excused: [NodeID] = []
-    /// The replica does not campaign by itself yet, because others that may know more are still starting.
+    /// The replica does not campaign on its own yet, because others that may know more are still starting.
     package var holdsBack = false
-    /// Followers that get no entries for now. See `throttle`.
-    var throttled: [NodeID] = []
-    /// All members keep their `LeasePromise`s, so that this replica may rely on them when it leads.
+    /// All members keep their `LeasePromise`s, so this replica may rely on them when it leads.
     package var takesLeases = false
-    package internal(set) var anomalies = RaftAnomalies()
 
-    package internal(set) var vote: NodeID?
-    var log: RaftLog
-    var writes = PendingWrites()
-    var random: Xoshiro256
-
-    // Timers.
-    var electionElapsed = 0
-    var heartbeatElapsed = 0
-    var randomizedElectionTicks = 0
-    /// Only leases need it.
-    var now = Instant.zero
-
-    // Elections.
-    var granted: [NodeID] = []
-    var rejected: [NodeID] = []
-    /// Voters whose votes only count if all agree.
-    var doubtful: [NodeID] = []
-    /// Ticks during which this replica may still accept a leadership transfer. The leader may hand over while committed
-    /// entries are not applied here yet, and one of them may change the members. The election then starts right after
-    /// they are applied. It should not wait for long, because no one can publish until the leader gives up the
-    /// transfer.
-    var transferTicks = 0
-    var promise = LeasePromise()
-    /// A request that is granted when the promise has ended.
-    var withheldVote: RaftMessage?
-
-    // Leadership.
-    /// One element per member, sorted by id. Empty unless this replica is the leader.
-    var progress: [Progress] = []
-    var reads = ReadIndex()
-    var lease: ReadLease
-    var transferTarget: NodeID?
-    var uncommittedBytes = 0
-    /// Index of the no-op entry with which the current leadership began.
-    var termStartIndex: LogIndex = 0
-    /// No other membership change may be proposed until this index is applied.
-    var pendingMembershipIndex: LogIndex = 0
-    /// There may be something to send to followers.
-    var isReplicationDue = false
-    /// Something was held back from a follower.
-    var hasDeferred = false
-    /// Nothing is held back in the next round of appends.
-    var sendsAll = false
-    /// Some followers were the first with an entry since the last `releaseDeferred`. See `Progress.isPrompt`.
-    var hasPromptQuorum = false
-
-    // Snapshots and reads for applying.
-    /// A follower does not defer applying the entries up to here.
-    var urgentThrough: LogIndex
-    var postponement = Postponement.none
-    /// The shell is installing this snapshot. Appends are ignored in the meantime.
-    var installing: SnapshotDescriptor?
-    /// Index of a restored snapshot that the state machine may not contain yet.
-    var unappliedSnapshot: LogIndex = 0
-    var restoredSnapshot: SnapshotDescriptor?
-    var isApplyReadPending = false
-    /// The entries to apply could not be read from disk. The next tick tries again.
-    var hasApplyReadFailed = false
-    var applyBuffer: [Entry] = []
-    /// The term in which this faulty replica and the leader have agreed where its log ends.
-    var repairTerm: Term = 0
-    /// The leader's commit index at that moment. Up to there, it may have counted on entries that this replica lacks.
-    var repairCommit: LogIndex = 0
-
-    // Output.
-    var messages: [RaftMessage] = []
-    var messagesAfterAppend: [RaftMessage] = []
-    var readStates: [ReadState] = []
-    var logReads: [LogRead] = []
-    var snapshotNeeded: [NodeID] = []
-    var emittedSoftState: SoftState
-    var emittedHardState: HardState
-    /// The hard state that was last handed out together with a write.
-    var writtenHardState: HardState
-    /// A joint membership has ended since the last Ready, so the commit index has to be written.
-    var hasLeftJoint = false
+    private var log: RaftLog
+    private var integrity: LogIntegrity
+    private var storage: StorageHandoff
+    private var applyQueue: ApplyQueue
+    private var timers: RaftTimers
+    private var voter: Voter
+    private var tally = VoteTally()
+    private var transfer = LeadershipTransfer()
+    private var proposals: Proposals
+    private var replicator: Replicator
+    private var reads: LeaderReads
+    private var outbox: RaftOutbox
+    private var emittedSoftState: SoftState
 
     /// - Parameters:
     ///   - membership: the membership at `restored.snapshot?.index`, or the initial one.
     ///   - restored: the content of the disk. Committed entries above the snapshot appear in `Ready.committed` again.
     ///     Those that are not among `restored.entries` are requested by a `LogRead` with this node as the peer.
     ///   - mayLackEnd: the newest entries that this replica acknowledged, and its last votes, may be missing on the
-    ///     disk. Example: the data directory was restored from last night's copy.
+    ///     disk. Example: the data directory was restored from last night's backup.
     ///   - seed: determines the election timeouts.
     package init(
         id: NodeID,
@@ -185,20 +79,19 @@ package struct RaftNode: Sendable {
         self.membership = membership
         self.settings = settings
         term = restored.hardState.term
-        vote = restored.hardState.vote
-        isFaulty = restored.isFaulty || mayLackEnd
-        self.mayLackEnd = mayLackEnd && !restored.isFaulty
-        agreesWithAll = mayLackEnd && restored.isFaulty
         log = RaftLog(restored)
-        urgentThrough = log.lastIndex
-        random = Xoshiro256(seed: seed)
-        emittedSoftState = SoftState(role: .follower, leader: nil, term: restored.hardState.term)
-        emittedHardState = HardState(term: restored.hardState.term, vote: restored.hardState.vote, commit: log.commit)
-        writtenHardState = restored.hardState
-        lease = ReadLease(promise: settings.leasePromise)
-        // Promises are not written down, so the replica may have given one a moment ago.
-        if settings.leasePromise > .zero, term > 0 || isFaulty { promise.give() }
-        resetElectionTimer()
+        integrity = LogIntegrity(isDamaged: restored.isFaulty, mayLackEnd: mayLackEnd)
+        storage = StorageHandoff(restored: restored.hardState, commit: log.commit)
+        applyQueue = ApplyQueue(id: id, settings: settings, lastIndex: log.lastIndex)
+        timers = RaftTimers(settings: settings, seed: seed)
+        voter = Voter(vote: restored.hardState.vote, promiseLength: settings.leasePromise)
+        proposals = Proposals(settings: settings)
+        replicator = Replicator(id: id, settings: settings)
+        reads = LeaderReads(promiseLength: settings.leasePromise)
+        outbox = RaftOutbox(sender: id)
+        emittedSoftState = SoftState(role: .follower, leader: nil, term: term)
+        // Promises are not persisted, so the replica may have given one just before it restarted.
+        if term > 0 || isFaulty { voter.givePromise() }
     }
 
     // MARK: - State
@@ -211,13 +104,19 @@ package struct RaftNode: Sendable {
     package var firstIndex: LogIndex { log.firstIndex }
     /// The last durable entry on this node.
     package var stableIndex: LogIndex { log.stable }
-    package var isLearner: Bool { membership.learners.contains(id) && !membership.isVoter(id) }
     /// Whether this leader has committed an entry of its own term. It serves no reads before that.
-    package var hasCommittedInTerm: Bool { role == .leader && log.commit >= termStartIndex }
+    package var hasCommittedInTerm: Bool { role == .leader && log.commit >= proposals.termStartIndex }
+    package var vote: NodeID? { voter.vote }
+    package var transferringTo: NodeID? { transfer.target }
+    /// Acknowledged entries may be missing from the log. See `LogIntegrity`.
+    package var isFaulty: Bool { integrity.isFaulty }
+    /// The replica is faulty, but at most its newest entries and votes are missing.
+    package var mayLackEnd: Bool { integrity.mayLackEnd }
+    private var isSnapshotApplied: Bool { applyQueue.snapshotIndex <= log.applied }
+    private var softState: SoftState { SoftState(role: role, leader: leader, term: term) }
+    private var hardState: HardState { HardState(term: term, vote: voter.vote, commit: log.commit) }
 
     /// Whether this leader is the only voter. No other node can have replaced it, so reads need no confirmation.
-    ///
-    /// The getter changes nothing. It is `mutating` because every read of a key asks it, and must not copy the replica.
     package var leadsAlone: Bool {
         mutating get {
             hasCommittedInTerm && membership.outgoing.isEmpty && membership.voters.count == 1
@@ -225,63 +124,43 @@ package struct RaftNode: Sendable {
         }
     }
 
-    /// The target of the current leadership transfer.
-    package var transferringTo: NodeID? { transferTarget }
-
     /// The term of an entry in `firstIndex - 1 ... lastIndex`, or nil outside of this range.
     package func term(at index: LogIndex) -> Term? { log.term(at: index) }
 
-    /// Whether the replica may campaign: it must be a voter without holes in its log, its snapshot must be in place,
-    /// and no committed membership change may be unapplied.
-    package var isPromotable: Bool {
-        membership.isVoter(id) && (!isFaulty || mayLackEnd) && installing == nil && unappliedSnapshot <= log.applied
-            && !log.hasUnappliedMembership
+    package mutating func uncommittedEntries() -> UInt64 { log.lastIndex - log.commit }
+
+    package func status() -> RaftStatus {
+        let bytes = proposals.uncommittedBytes
+        return RaftStatus(self, uncommittedBytes: bytes, pendingReads: reads.pendingCount, peers: replicator.peers)
     }
 
-    var softState: SoftState { SoftState(role: role, leader: leader, term: term) }
-    var hardState: HardState { HardState(term: term, vote: vote, commit: log.commit) }
+    // MARK: - Time and messages
 
-    // MARK: - Time
-
-    /// Advances the time by one tick.
     package mutating func tick() {
-        electionElapsed += 1
-        if transferTicks > 0 { transferTicks -= 1 }
-        if hasApplyReadFailed {
-            hasApplyReadFailed = false
-            isApplyReadPending = false
+        transfer.tick()
+        applyQueue.retryFailedRead()
+        guard role == .leader else {
+            if timers.tickFollower(), !holdsBack { startPreVote() }
+            return
         }
-        if role == .leader {
-            tickLeader()
-        } else if electionElapsed >= randomizedElectionTicks {
-            resetElectionTimer()
-            if !holdsBack { startPreVote() }
+        let due = timers.tickLeader()
+        if due.quorumCheck {
+            guard replicator.checkQuorum() else { return stepDown() }
+            transfer.abort()
         }
-    }
-
-    private mutating func tickLeader() {
-        heartbeatElapsed += 1
-        if electionElapsed >= settings.electionTicks {
-            electionElapsed = 0
-            checkQuorum()
-            if role != .leader { return }
-            // The time for a leadership transfer is over, so proposals are accepted again.
-            transferTarget = nil
-        }
-        if heartbeatElapsed >= settings.heartbeatTicks {
-            heartbeatElapsed = 0
-            broadcastHeartbeat(context: reads.count > 0 ? reads.round : 0)
+        if due.heartbeat {
+            replicator.broadcastHeartbeat(commit: log.commit, context: reads.heartbeatContext, outbox: &outbox)
         }
         leaveJointIfDue()
     }
 
-    mutating func resetElectionTimer() {
-        electionElapsed = 0
-        randomizedElectionTicks =
-            settings.electionTicks + Int(random.below(UInt64(settings.electionTicks)))
+    /// Sets a time that is later than all inputs so far. With leases, call it before each `takeReady`.
+    package mutating func advance(to now: Instant) {
+        reads.advance(to: now)
+        guard voter.advance(to: now) else { return }
+        if let request = voter.takeWithheldRequest(), request.term == term { step(request) }
+        if role == .candidate { decideElection() }
     }
-
-    // MARK: - Messages
 
     /// Handles a message from a peer. Messages may arrive in any order and any number of times.
     package mutating func step(_ message: RaftMessage) {
@@ -289,194 +168,531 @@ package struct RaftNode: Sendable {
             anomalies.malformedMessages += 1
             return
         }
-        // Ignore replies of nodes that are no members, so that they cannot depose a leader.
-        if role == .leader, message.body.isReply, progressPosition(message.from) == nil { return }
+        // Ignore replies from non-members, so that they cannot depose a leader.
+        if role == .leader, message.body.isReply, !replicator.isMember(message.from) { return }
         if message.term > term {
             guard acceptsHigherTerm(message) else { return }
         } else if message.term < term {
-            answerLowerTerm(message)
+            if let reply = message.body.replyIfStale { outbox.send(reply, to: message.from, term: term) }
             return
         }
         switch message.body {
-        case .preVote(let request): handlePreVote(request, message)
-        case .vote(let request): handleVote(request, message)
-        case .preVoteReply(let isGranted): handlePreVoteReply(isGranted, message)
-        case .voteReply(let isGranted): handleVoteReply(isGranted, message)
-        case .doubtfulVote(let isPreVote): handleDoubtfulVote(isPreVote: isPreVote, message)
+        case .preVote(let request): handlePreVote(request, in: message)
+        case .vote(let request): handleVote(request, in: message)
+        case .preVoteReply(let isGranted): handleBallot(isGranted ? .granted : .rejected, isPreVote: true, in: message)
+        case .voteReply(let isGranted): handleBallot(isGranted ? .granted : .rejected, isPreVote: false, in: message)
+        case .doubtfulVote(let isPreVote): handleBallot(.doubtful, isPreVote: isPreVote, in: message)
         case .append(let request):
-            if followsLeader(message) { handleAppend(request, from: message.from) }
+            if follow(message.from) { handleAppend(request, from: message.from) }
         case .heartbeat(let commit, let context):
-            if followsLeader(message) { handleHeartbeat(commit: commit, context: context, from: message.from) }
-        case .snapshot(let descriptor):
-            if followsLeader(message) { handleSnapshot(descriptor) }
-        case .timeoutNow: handleTimeoutNow()
+            if follow(message.from) { handleHeartbeat(commit: commit, context: context, from: message.from) }
+        case .snapshot(let snapshot):
+            if follow(message.from), !storage.isInstallingSnapshot, !log.needs(snapshot) { acknowledge(snapshot) }
+        case .timeoutNow:
+            if role == .follower { transfer.receiveOffer(electionTicks: settings.electionTicks) }
+            campaignIfTransferDue()
         case .appendReply(let reply): handleAppendReply(reply, from: message.from)
-        case .heartbeatReply(let context): handleHeartbeatReply(context: context, from: message.from)
+        case .heartbeatReply(let context):
+            replicator.handleHeartbeatReply(from: message.from, lastIndex: log.lastIndex)
+            reads.confirm(round: context, by: message.from, replicator: &replicator)
         }
     }
 
-    /// Adopts the higher term of the message, where it stands for an actual term. Returns false if the message must be
-    /// ignored.
+    /// Adopts the message's term, unless a pre-vote merely proposes it. Returns false if the message must be ignored.
     private mutating func acceptsHigherTerm(_ message: RaftMessage) -> Bool {
         switch message.body {
         case .preVote, .vote:
-            // The vote lease: a voter that hears from its leader does not help to replace it, unless the leader asked
-            // for that.
-            if isVoteLeaseHeld, !message.isTransferVote { return false }
-            if case .vote = message.body { becomeFollower(term: message.term, leader: nil) }
-        case .preVoteReply(granted: true), .doubtfulVote(isPreVote: true):
-            // Contains the term that this replica asked about, in which there may never be an election.
-            break
-        case .append, .heartbeat, .snapshot:
-            becomeFollower(term: message.term, leader: message.from)
-        default:
-            becomeFollower(term: message.term, leader: nil)
+            // The vote lease: a voter in contact with its leader helps to replace it only at that leader's request.
+            if leader != nil, timers.isWithinElectionTimeout, !message.isTransferVote { return false }
+            if case .vote = message.body { become(.follower, term: message.term) }
+        case .preVoteReply(granted: true), .doubtfulVote(isPreVote: true): break
+        default: become(.follower, term: message.term)
         }
         return true
     }
 
-    /// Tells a sender with an older term about the current one, in cases where it could otherwise be stuck forever.
-    private mutating func answerLowerTerm(_ message: RaftMessage) {
-        switch message.body {
-        case .append, .heartbeat, .snapshot:
-            send(.heartbeatReply(context: 0), to: message.from)
-        case .preVote:
-            send(.preVoteReply(granted: false), to: message.from)
-        default:
-            break
-        }
+    // MARK: - Roles
+
+    private mutating func become(_ newRole: Role, term newTerm: Term) {
+        precondition(newTerm >= term, "the term never decreases")
+        // Stepping down within a term must not allow a second vote.
+        if newTerm > term { voter.startNewTerm() }
+        term = newTerm
+        role = newRole
+        leader = newRole == .leader ? id : nil
+        leadsInDoubt = false
+        timers.drawElectionTimeout()
+        tally.reset()
+        transfer = LeadershipTransfer()
+        proposals.reset()
+        replicator.reset()
+        reads.reset()
+        outbox.dropRequests()
     }
 
-    /// Follows the sender, which leads the current term. Returns false if that is impossible.
-    private mutating func followsLeader(_ message: RaftMessage) -> Bool {
+    private mutating func stepDown() {
+        if role != .follower { become(.follower, term: term) }
+    }
+
+    /// Accepts the sender as the leader of the current term. Returns false if that is impossible.
+    private mutating func follow(_ sender: NodeID) -> Bool {
         guard role != .leader, term > 0 else {
             anomalies.malformedMessages += 1
             return false
         }
-        if role != .follower { becomeFollower(term: term, leader: message.from) }
-        leader = message.from
-        electionElapsed = 0
+        stepDown()
+        leader = sender
+        timers.restartElectionTimer()
         return true
     }
 
-    mutating func send(_ body: RaftMessage.Body, to peer: NodeID) {
-        messages.append(RaftMessage(from: id, to: peer, term: term, body: body))
+    private mutating func becomeLeader() {
+        precondition(role == .candidate && voter.vote == id, "a leader has voted for itself")
+        precondition(!integrity.isDamaged && !storage.isInstallingSnapshot, "a leader has a usable log")
+        let isInDoubt = !tally.hasQuorum(in: membership)
+        become(.leader, term: term)
+        leadsInDoubt = isInDoubt
+        // This log has won the election, so there is no better one to catch up with.
+        integrity.markRepaired()
+        replicator.start(term: term, membership: membership, log: log)
+        proposals.start(term: term, log: &log)
+        timers.startHeartbeats()
     }
 
-    mutating func sendAfterAppend(_ body: RaftMessage.Body, to peer: NodeID) {
-        messagesAfterAppend.append(RaftMessage(from: id, to: peer, term: term, body: body))
+    // MARK: - Elections
+
+    /// Whether the replica may campaign.
+    package var isPromotable: Bool {
+        membership.isVoter(id) && !integrity.isDamaged && !storage.isInstallingSnapshot && isSnapshotApplied
+            && !log.hasUnappliedMembership
     }
 
-    // MARK: - Commands
-
-    /// Appends a command for the state machine to the leader's log. Proposals are never forwarded to the leader,
-    /// because only the leader may put timestamps into entries.
-    package mutating func propose(_ data: [UInt8]) -> ProposeOutcome { propose(data, kind: .command) }
-
-    /// Appends an entry that no state machine sees. Replicas pass it at the same index, and may take note of `data`.
-    package mutating func proposeMark(_ data: [UInt8]) -> ProposeOutcome { propose(data, kind: .noop) }
-
-    /// Proposes a membership change. See `ProposeOutcome.busy` for when it is refused.
-    package mutating func proposeMembership(_ change: MembershipChange) -> ProposeOutcome {
-        guard role == .leader else { return .notLeader(leader) }
-        if case .recover = change { return .busy }
-        guard hasCommittedInTerm, pendingMembershipIndex <= log.applied, change.applied(to: membership) != nil
-        else { return .busy }
-        let outcome = propose(change.encoded(), kind: .membership)
-        if case .accepted(_, let index) = outcome { pendingMembershipIndex = index }
-        return outcome
-    }
-
-    private mutating func propose(_ data: [UInt8], kind: EntryKind) -> ProposeOutcome {
-        guard role == .leader else { return .notLeader(leader) }
-        guard transferTarget == nil else { return .busy }
-        let entry = Entry(term: term, index: log.lastIndex + 1, kind: kind, data: data)
-        // A single proposal above the limit is accepted if no other is pending. Otherwise it could never be made.
-        guard uncommittedBytes == 0 || uncommittedBytes + entry.footprint <= settings.maxUncommittedBytes
-        else { return .busy }
-        uncommittedBytes += entry.footprint
-        log.append(entry)
-        isReplicationDue = true
-        return .accepted(term: term, index: entry.index)
-    }
-
-    /// Returns the entry that `data` would be in the log if nothing is under way and no other member has to get it. The
-    /// shell may then write and apply it at once, and call `appendedAlone`, instead of `propose`.
-    package mutating func entryAlone(_ data: [UInt8]) -> Entry? {
-        guard leadsAlone, progress.count == 1, transferTarget == nil, writes.isEmpty, log.applied == log.lastIndex,
-            log.stable == log.lastIndex, installing == nil, !isFaulty
-        else { return nil }
-        return Entry(term: term, index: log.lastIndex + 1, kind: .command, data: data)
-    }
-
-    /// The entry that `entryAlone` has just returned is on this node's disk, which is the majority, and is applied.
-    package mutating func appendedAlone(_ entry: Entry) {
-        log.appendApplied(entry)
-        _ = progress[0].acceptedThrough(entry.index)
-        // The next write of the hard state contains the commit index. Until then, it is not worth a write of its own.
-        emittedHardState.commit = log.commit
+    /// Whether a vote is waiting for a lease promise to expire, so the replica needs `advance` soon.
+    package var awaitsPromise: Bool {
+        mutating get { voter.isBoundByPromise && (voter.isWithholdingVote || role == .candidate) }
     }
 
     /// Starts a pre-vote now, for example because the leader's node is known to be dead.
     package mutating func campaign() {
         guard role != .leader else { return }
-        resetElectionTimer()
+        timers.drawElectionTimeout()
         startPreVote()
     }
 
-    /// Drops the vote lease because the leader's node appears to be dead, so that another node can be elected at once
+    /// Drops the vote lease because the leader's node appears to be dead, so that another node is elected promptly
     /// (etcd's `ForgetLeader`). If the leader is alive, its next message restores it.
     package mutating func forgetLeader() {
         if role == .follower { leader = nil }
     }
 
-    /// The replica may vote and campaign again. Its log contains everything that it ever acknowledged, or the leader's
-    /// committed log has replaced it. Call this when `isRepaired` is true.
-    package mutating func markRepaired() {
-        isFaulty = false
-        mayLackEnd = false
+    /// True if the message asks for a pre-vote that this replica refuses because its own log is more complete.
+    package mutating func outranks(_ message: RaftMessage) -> Bool {
+        guard case .preVote(let request) = message.body else { return false }
+        return !log.isUpToDate(lastIndex: request.lastIndex, lastTerm: request.lastTerm)
     }
 
-    /// Ends the doubt about the end of the log if the replica has caught up. Returns whether it has. Mutating for the
-    /// same reason as `leadsAlone`.
+    /// Asks the other voters whether an election could be won, without changing their state.
+    private mutating func startPreVote() {
+        guard isPromotable else { return }
+        role = .preCandidate
+        leader = nil
+        tally.reset()
+        let request = VoteRequest(lastIndex: log.lastIndex, lastTerm: log.lastTerm)
+        for peer in membership.electorate where peer != id { outbox.send(.preVote(request), to: peer, term: term + 1) }
+        count(mayLackEnd ? .doubtful : .granted, from: id)
+    }
+
+    private mutating func startElection(isTransfer: Bool) {
+        become(.candidate, term: term + 1)
+        voter.campaign(as: id, term: term, in: membership, log: log, isTransfer: isTransfer, outbox: &outbox)
+    }
+
+    private mutating func handleBallot(_ ballot: Ballot, isPreVote: Bool, in message: RaftMessage) {
+        // A granted pre-vote carries the term of the planned election. Any other term belongs to an older request.
+        let expectedTerm = isPreVote && ballot != .rejected ? term + 1 : term
+        guard role == (isPreVote ? .preCandidate : .candidate), message.term == expectedTerm else { return }
+        count(ballot, from: message.from)
+    }
+
+    private mutating func count(_ ballot: Ballot, from member: NodeID) {
+        if membership.isVoter(member), tally.record(ballot, from: member) { decideElection() }
+    }
+
+    private mutating func decideElection() {
+        switch tally.result(in: membership, excused: excused) {
+        case .pending: break
+        case .lost: stepDown()
+        case .won where role == .preCandidate: startElection(isTransfer: false)
+        case .won:
+            // Without its own durable vote, it could crash, forget the term, and lead it again with a different log.
+            if !voter.isBoundByPromise, tally.hasSupport(of: id) { becomeLeader() }
+        }
+    }
+
+    private func ballot(for request: VoteRequest, in message: RaftMessage) -> Ballot {
+        guard message.term > term || voter.isAvailable(to: message.from, leader: leader) else { return .rejected }
+        return integrity.ballot(isCandidateComplete: log.isCovered(by: request, isVoter: membership.isVoter(id)))
+    }
+
+    private mutating func handlePreVote(_ request: VoteRequest, in message: RaftMessage) {
+        let ballot = ballot(for: request, in: message)
+        if ballot == .granted, role == .preCandidate, (request.lastTerm, request.lastIndex) > (lastTerm, lastIndex) {
+            // Two campaigns would split the vote, so yield to the more complete log.
+            role = .follower
+        }
+        outbox.send(ballot.reply(isPreVote: true), to: message.from, term: ballot == .rejected ? term : message.term)
+    }
+
+    private mutating func handleVote(_ request: VoteRequest, in message: RaftMessage) {
+        let ballot = ballot(for: request, in: message)
+        if ballot != .rejected { timers.restartElectionTimer() }
+        voter.answer(message, with: ballot, outbox: &outbox)
+    }
+
+    /// Hands the leadership to a voter as soon as its log is complete. Gives up after one election timeout. Proposals
+    /// are refused in the meantime. A new target replaces the previous one.
+    package mutating func transferLeadership(to target: NodeID) {
+        guard role == .leader, target != id, target != transfer.target, membership.isVoter(target) else { return }
+        transfer.start(to: target)
+        timers.restartElectionTimer()
+        replicator.scheduleAll()
+        replicator.offerLeadership(to: target, ifMatching: log.lastIndex, outbox: &outbox)
+    }
+
+    private mutating func campaignIfTransferDue() {
+        if transfer.hasOffer, role == .follower, isPromotable { startElection(isTransfer: true) }
+    }
+
+    // MARK: - Leading
+
+    /// Appends a command for the state machine to the leader's log. Proposals are never forwarded to the leader,
+    /// because only the leader may put timestamps into entries.
+    package mutating func propose(_ data: [UInt8]) -> ProposeOutcome { propose(data, kind: .command) }
+
+    /// Appends a barrier entry. State machines skip it, but all replicas reach it at one index and may read `data`.
+    package mutating func proposeMark(_ data: [UInt8]) -> ProposeOutcome { propose(data, kind: .noop) }
+
+    /// Proposes a membership change. See `ProposeOutcome.busy` for when it is refused.
+    package mutating func proposeMembership(_ change: MembershipChange) -> ProposeOutcome {
+        guard role == .leader else { return .notLeader(leader) }
+        guard proposals.allows(change, of: membership, log: log) else { return .busy }
+        return propose(change.encoded(), kind: .membership)
+    }
+
+    private mutating func propose(_ data: [UInt8], kind: EntryKind) -> ProposeOutcome {
+        guard role == .leader else { return .notLeader(leader) }
+        let entry = Entry(term: term, index: log.lastIndex + 1, kind: kind, data: data)
+        guard transfer.target == nil, proposals.append(entry, to: &log) else { return .busy }
+        replicator.schedule()
+        return .accepted(term: term, index: entry.index)
+    }
+
+    /// The fast path of a single-member group with nothing in flight: returns the entry that `data` would become.
+    /// Instead of calling `propose`, the shell may write and apply it immediately, and then call `appendedAlone`.
+    package mutating func entryAlone(_ data: [UInt8]) -> Entry? {
+        guard leadsAlone, replicator.memberCount == 1, transfer.target == nil, storage.isIdle,
+            log.applied == log.lastIndex, log.stable == log.lastIndex
+        else { return nil }
+        return Entry(term: term, index: log.lastIndex + 1, kind: .command, data: data)
+    }
+
+    /// The entry that `entryAlone` has just returned is on this node's disk, which is a quorum, and is applied.
+    package mutating func appendedAlone(_ entry: Entry) {
+        log.appendApplied(entry)
+        _ = replicator.noteDurable(through: entry.index)
+        storage.deferCommit(log.commit)
+    }
+
+    /// Requests a linearizable read. A `ReadState` with the same `context` confirms it.
+    ///
+    /// Returns false if this replica is not the leader, if too many reads are waiting, or if no entry of its own term
+    /// is committed yet, because only then is its commit index known to be current. When the leadership ends (see
+    /// `Ready.softState`), reads without a `ReadState` are lost, and the caller must fail or retry them. Contexts need
+    /// not be unique.
+    package mutating func readIndex(context: UInt64) -> Bool {
+        guard hasCommittedInTerm, reads.pendingCount < settings.maxPendingReads else { return false }
+        reads.add(context: context, index: log.commit)
+        return true
+    }
+
+    /// Returns whether a read that arrived before `now` may be answered immediately.
+    package mutating func useLease(at now: Instant) -> LeaseStatus { reads.useLease(at: now) }
+
+    /// Sends these followers no entries until the next call, because their links are full. Heartbeats continue.
+    package mutating func throttle(_ followers: [NodeID]) { replicator.throttle(followers) }
+    package var isThrottled: Bool { role == .leader && replicator.isThrottled }
+    package func hasEntriesInFlight(to follower: NodeID) -> Bool { replicator.hasEntriesInFlight(to: follower) }
+
+    /// The number of voters, including this leader, that are at most `slack` entries behind it.
+    package mutating func upToDateVoters(within slack: LogIndex, isInReach: (NodeID) -> Bool) -> Int {
+        replicator.upToDateVoters(within: slack, of: log.lastIndex, isInReach: isInReach)
+    }
+
+    private mutating func handleAppendReply(_ reply: AppendReply, from peer: NodeID) {
+        let match = replicator.handle(reply, from: peer, log: &log, anomalies: &anomalies)
+        if match == .advanced { advanceCommit() }
+        guard match != .unconfirmed, transfer.target == peer else { return }
+        replicator.offerLeadership(to: peer, ifMatching: log.lastIndex, outbox: &outbox)
+    }
+
+    private mutating func advanceCommit() { proposals.noteCommitted(bytes: replicator.advanceCommit(of: &log)) }
+
+    private mutating func replicate() {
+        let urgentCommit = transfer.target == nil ? proposals.urgentCommit : .max
+        replicator.replicate(log: &log, urgentCommit: urgentCommit, outbox: &outbox)
+    }
+
+    // MARK: - Following
+
+    private mutating func handleAppend(_ request: AppendRequest, from sender: NodeID) {
+        // The log is about to be replaced with a snapshot. The leader will retry.
+        guard !storage.isInstallingSnapshot else { return }
+        guard request.isWellFormed(term: term) else {
+            anomalies.malformedMessages += 1
+            return
+        }
+        guard integrity.admit(request, term: term, lastIndex: log.lastIndex) else {
+            return outbox.send(.appendReply(log.repairRequest), to: sender, term: term)
+        }
+        if request.previousIndex < log.commit { return outbox.acknowledge(through: log.commit, to: sender, term: term) }
+        guard log.term(at: request.previousIndex) == request.previousTerm else {
+            return outbox.send(.appendReply(log.rejection(of: request)), to: sender, term: term)
+        }
+        // Truncate only for a real conflict. Duplicated and late messages must not shorten the log.
+        if let conflict = request.entries.firstIndex(where: { log.term(at: $0.index) != $0.term }) {
+            let index = request.entries[conflict].index
+            guard index > log.commit else {
+                anomalies.refusedTruncations += 1
+                return
+            }
+            if index <= log.lastIndex { storage.truncate(&log, after: index - 1) }
+            log.append(request.entries[conflict...])
+            applyQueue.noteAppended(request.entries[conflict...])
+        }
+        assert(request.lastIndex <= log.lastIndex, "only entries of the log are acknowledged")
+        log.commitTo(min(request.commit, request.lastIndex))
+        outbox.acknowledge(through: request.lastIndex, to: sender, term: term)
+    }
+
+    private mutating func handleHeartbeat(commit: LogIndex, context: UInt64, from sender: NodeID) {
+        // The leader caps `commit` at what it believes this replica has. After damage, that may be too high.
+        if !storage.isInstallingSnapshot, !isFaulty {
+            if commit > log.lastIndex { anomalies.commitsBeyondLog += 1 } else { log.commitTo(commit) }
+        } else if !storage.isInstallingSnapshot, integrity.needsRepairRequest(in: term) {
+            outbox.send(.appendReply(log.repairRequest), to: sender, term: term)
+        }
+        if context != 0, !settings.breaksPromises { voter.givePromise() }
+        outbox.send(.heartbeatReply(context: context), to: sender, term: term)
+    }
+
+    // MARK: - Ready
+
+    /// Whether `takeReady` would return anything.
+    package var hasReady: Bool {
+        !outbox.isEmpty || storage.hasUnwritten(in: log) || reads.hasReady || applyQueue.hasSnapshot || replicator.isDue
+            || softState != emittedSoftState || storage.mustEmit(hardState) || canApply
+    }
+
+    private var canApply: Bool { applyQueue.hasEntries(in: log, role: role) }
+
+    package mutating func takeReadyIfAny(into ready: inout Ready) -> Bool {
+        guard hasReady else { return false }
+        takeReady(into: &ready)
+        return true
+    }
+
+    /// Moves all pending work into `ready`, and replaces its previous content. Nothing is handed out twice.
+    ///
+    /// After a Ready with `mustSync`, call `onAppended(term:index:)` once the write is durable, with the values that
+    /// `term` and `lastIndex` have when this method returns.
+    package mutating func takeReady(into ready: inout Ready) {
+        assert(role == .leader ? !isFaulty : replicator.memberCount == 0, "only an intact leader replicates")
+        log.assertInvariants()
+        ready.removeAll()
+        if role == .leader, reads.isRoundDue, let round = reads.beginRound(takingLease: takesLeases) {
+            replicator.broadcastHeartbeat(commit: log.commit, context: round, outbox: &outbox)
+            reads.confirm(round: round, by: id, replicator: &replicator)
+        }
+        if replicator.isDue { replicate() }
+        if softState != emittedSoftState {
+            emittedSoftState = softState
+            ready.softState = softState
+        }
+        outbox.take(into: &ready)
+        reads.take(into: &ready)
+        storage.take(into: &ready, hardState: hardState, log: &log)
+        applyQueue.take(into: &ready, log: &log, role: role)
+    }
+
+    /// Releases what `RaftSettings.deferral` held back, and returns whether there is any. Call every few milliseconds.
+    package mutating func releaseDeferred() -> Bool {
+        applyQueue.releaseDeferred(through: log.commit)
+        return replicator.releaseDeferred() || role == .follower && log.applying < log.appliableEnd
+    }
+
+    /// If there are entries to write, and `bytes` or more to apply, hands out nothing to apply until `resumeApplying`,
+    /// and returns true. Disks and followers can then work on the new entries while the shell applies the old ones.
+    package mutating func postponeApplying(ofAtLeast bytes: Int) -> Bool {
+        guard !applyQueue.takeResumed(), storage.hasUnwritten(in: log), canApply else { return false }
+        return log.hasBacklog(of: bytes) && pauseApplying()
+    }
+
+    /// Hands out nothing to apply until `resumeApplying`. Returns false if there is nothing to apply anyway.
+    package mutating func pauseApplying() -> Bool {
+        guard canApply else { return false }
+        applyQueue.pause()
+        return true
+    }
+
+    package mutating func resumeApplying() { applyQueue.resume() }
+
+    /// Storage confirms the write that was handed out at this term and last index, and all writes before it. Entries
+    /// that were truncated since then do not count. Call this in the order of the Readys.
+    package mutating func onAppended(term writeTerm: Term, index: LogIndex) {
+        guard let write = storage.complete(term: writeTerm, index: index) else {
+            anomalies.unknownWrites += 1
+            return
+        }
+        log.stableTo(write.validThrough)
+        if role == .leader {
+            if replicator.noteDurable(through: log.stable) { advanceCommit() }
+        } else if role == .candidate, write.term == term, write.vote == id {
+            count(mayLackEnd ? .doubtful : .granted, from: id)
+        }
+    }
+
+    /// The state machine and the membership include everything up to `index`.
+    package mutating func onApplied(_ index: LogIndex) {
+        log.appliedTo(index)
+        leaveJointIfDue()
+        campaignIfTransferDue()
+    }
+
+    /// Takes the answer to a `LogRead`: consecutive entries from `read.from` on, or none if they are no longer
+    /// retained. Every `LogRead` must be answered, or its follower waits forever. A late answer is harmless.
+    package mutating func onEntriesRead(_ read: LogRead, entries: [Entry]) {
+        guard read.peer != id else { return applyQueue.receive(entries, for: read, log: log, anomalies: &anomalies) }
+        replicator.send(entries, for: read, log: &log, outbox: &outbox, anomalies: &anomalies)
+    }
+
+    /// Removes entries up to `index` from memory, because they are in segments. See `RaftLog.evict`.
+    package mutating func evictEntries(upTo index: LogIndex) { log.evict(upTo: index) }
+    package mutating func evictMore(atMost limit: Int) -> Int { log.evictMore(atMost: limit) }
+
+    /// Removes entries up to `index` from the retained log, but only applied ones.
+    package mutating func compactLog(upTo index: LogIndex) { log.compact(upTo: index) }
+
+    // MARK: - Membership
+
+    /// Applies a committed `.membership` entry, and returns the resulting membership. Call it in the order of the log,
+    /// before `onApplied` for that entry. An invalid change has no effect on any replica.
+    @discardableResult
+    package mutating func applyMembership(_ data: [UInt8]) throws(DecodeError) -> Membership {
+        let change = try MembershipChange(decoding: data)
+        // A snapshot that was just restored already contains this entry, which belongs to an older batch.
+        if isSnapshotApplied, let changed = change.applied(to: membership) { install(changed) }
+        return membership
+    }
+
+    private mutating func install(_ changed: Membership) {
+        if membership.isJoint, !changed.isJoint { storage.noteLeftJoint() }
+        membership = changed
+        guard role == .leader else { return }
+        replicator.track(membership, log: log)
+        // The promises came from a quorum that need not overlap with that of the next change.
+        reads.dropLease()
+        replicator.scheduleAll()
+        guard membership.isVoter(id) else {
+            // The successor first needs the commit index of this change and, under load, the rest of the log.
+            replicate()
+            if let successor = replicator.mostCompleteVoter { outbox.send(.timeoutNow, to: successor, term: term) }
+            return stepDown()
+        }
+        if let target = transfer.target, !membership.isVoter(target) { transfer.abort() }
+        // The smaller quorum may already have more entries.
+        advanceCommit()
+    }
+
+    private mutating func leaveJointIfDue() {
+        if settings.leavesJointAutomatically, role == .leader, membership.isJoint { _ = proposeMembership(.leaveJoint) }
+    }
+
+    // MARK: - Snapshots and repair
+
+    /// Prepares the replacement of log and state by a snapshot. Call this before storage starts. Until
+    /// `restoreSnapshot` or `abandonSnapshot`, appends are ignored, no entries are handed out, and no election starts.
+    /// Storage must do the replacement after all writes that were handed out so far. If the result is false, the
+    /// snapshot is not needed, and the disk must not be changed.
+    package mutating func prepareSnapshot(_ descriptor: SnapshotDescriptor) -> Bool {
+        guard !storage.isInstallingSnapshot, role != .leader, log.needs(descriptor) else { return false }
+        stepDown()
+        storage.beginSnapshot()
+        outbox.dropAcknowledgements()
+        return true
+    }
+
+    /// The prepared snapshot did not arrive or could not be stored. The old log is unchanged.
+    package mutating func abandonSnapshot() { storage.endSnapshot() }
+
+    /// The shell has stored a snapshot durably, and replaced the log on disk by the entries
+    /// `firstRetained...descriptor.index`, or by an empty log if `firstRetained` is higher. `termStarts` covers these
+    /// entries. The next Ready contains `snapshot`, and the leader is notified.
+    ///
+    /// Returns false if the snapshot is stale or part of the log. The log on disk must not be replaced in that case, so
+    /// call `prepareSnapshot` first.
+    package mutating func restoreSnapshot(
+        _ descriptor: SnapshotDescriptor,
+        firstRetained: LogIndex,
+        termStarts: [TermStart]
+    ) -> Bool {
+        storage.endSnapshot()
+        guard role != .leader else { return false }
+        defer { acknowledge(descriptor) }
+        guard log.needs(descriptor) else { return false }
+        stepDown()
+        log.restore(descriptor, firstRetained: firstRetained, termStarts: termStarts)
+        storage.noteLogReplaced()
+        membership = descriptor.membership
+        applyQueue.restore(descriptor)
+        return true
+    }
+
+    private mutating func acknowledge(_ snapshot: SnapshotDescriptor) {
+        log.fastForward(to: snapshot)
+        if let leader { outbox.acknowledge(through: log.commit, to: leader, term: term) }
+    }
+
+    /// The snapshot that `Ready.snapshotNeeded` asked for was delivered, and the follower has everything up to `index`.
+    /// `index` is nil if the delivery failed. In both cases, the leader probes the follower to find out where it is.
+    package mutating func onSnapshotSent(to peer: NodeID, through index: LogIndex?) {
+        replicator.noteSnapshotSent(to: peer, through: index)
+    }
+
+    /// A member reports that its log is damaged and will be replaced by a snapshot. Its earlier acknowledgements no
+    /// longer count. Nothing that they helped to commit is lost if the snapshot reaches the current commit index.
+    package mutating func onPeerDamaged(_ peer: NodeID) { replicator.noteDamaged(peer, lastIndex: log.lastIndex) }
+
+    /// Whether the peer has lost entries that it had acknowledged. It may vote again as soon as it has a snapshot, so
+    /// this snapshot must include everything that its acknowledgements helped to commit. The commit index of a leader
+    /// that has committed an entry in its term is enough.
+    package func isDamaged(_ peer: NodeID) -> Bool { replicator.isDamaged(peer) }
+
+    /// Part of the acknowledged log is unreadable. The replica does not lead, vote or campaign until it is repaired.
+    package mutating func markFaulty() {
+        integrity.markDamaged()
+        stepDown()
+    }
+
+    /// Whether a faulty replica has caught up with everything that it may have helped to commit.
+    package var isRepaired: Bool { leader != nil && isSnapshotApplied && integrity.hasCaughtUp(log, term: term) }
+
+    /// Lets the replica vote and campaign again, once it `isRepaired` or the leader's log has replaced its own.
+    package mutating func markRepaired() { integrity.markRepaired() }
+
+    /// Clears `mayLackEnd` and returns true if the replica has caught up.
     package mutating func endDoubtIfRepaired() -> Bool {
         guard mayLackEnd, isRepaired else { return false }
         markRepaired()
         return true
-    }
-
-    /// Part of the acknowledged log is unreadable. The replica does not lead, vote or campaign until it is repaired.
-    package mutating func markFaulty() {
-        guard !isFaulty || mayLackEnd else { return }
-        isFaulty = true
-        mayLackEnd = false
-        repairTerm = 0
-        if role != .follower { becomeFollower(term: term, leader: nil) }
-    }
-
-    /// Whether a faulty replica has caught up with everything that it may have helped to commit. Its durable log must
-    /// reach a commit index in the current leader's own term, because everything of earlier terms is below that. And it
-    /// must reach what this leader had committed when the repair began. Example: node 1 has acknowledged entries 10 to
-    /// 99 of term 2, and its disk goes back to entry 5. At entry 20, which is of term 2, it still lacks most of them.
-    package var isRepaired: Bool {
-        isFaulty && leader != nil && repairTerm == term && log.commit >= repairCommit && log.stable >= log.commit
-            && unappliedSnapshot <= log.applied && log.term(at: log.commit) == term
-    }
-}
-
-extension RaftMessage {
-    var isTransferVote: Bool {
-        if case .vote(let request) = body { return request.isTransfer }
-        return false
-    }
-}
-
-extension RaftMessage.Body {
-    /// Whether the message is a reply to a leader or candidate.
-    var isReply: Bool {
-        switch self {
-        case .preVoteReply, .voteReply, .doubtfulVote, .appendReply, .heartbeatReply: true
-        default: false
-        }
     }
 }

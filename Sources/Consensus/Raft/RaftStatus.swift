@@ -1,5 +1,22 @@
 import Primitives
 
+/// Counts messages and calls that were ignored because they violate the protocol. A growing count indicates a bug.
+package struct RaftAnomalies: Equatable, Sendable {
+    /// Messages for another node, with impossible numbers, or from a second leader of the same term.
+    package var malformedMessages: UInt64 = 0
+    /// Appends that would have changed a committed entry.
+    package var refusedTruncations: UInt64 = 0
+    /// Commit indices after the end of the log.
+    package var commitsBeyondLog: UInt64 = 0
+    /// Calls of `onAppended` for a write that is not pending.
+    package var unknownWrites: UInt64 = 0
+    /// Calls of `onEntriesRead` with entries that differ from the log: the log was truncated during the read, or the
+    /// disk is bad.
+    package var mismatchedReads: UInt64 = 0
+
+    package init() {}
+}
+
 /// A summary of a replica's state for status pages and metrics.
 package struct RaftStatus: Equatable, Sendable {
     /// One member as the leader sees it.
@@ -35,38 +52,38 @@ package struct RaftStatus: Equatable, Sendable {
     package var peers: [Peer]
 }
 
-extension RaftNode {
-    package func status() -> RaftStatus {
-        RaftStatus(
-            id: id,
-            group: group,
-            role: role,
-            term: term,
-            vote: vote,
-            leader: leader,
-            firstIndex: log.firstIndex,
-            lastIndex: log.lastIndex,
-            stableIndex: log.stable,
-            commitIndex: log.commit,
-            appliedIndex: log.applied,
-            membership: membership,
-            transferTarget: transferTarget,
-            uncommittedBytes: uncommittedBytes,
-            pendingReads: reads.count,
-            isFaulty: isFaulty,
-            anomalies: anomalies,
-            peers: progress.map { peer in
-                RaftStatus.Peer(
-                    id: peer.id,
-                    isLearner: !peer.isVoter && !peer.isOutgoingVoter,
-                    state: peer.state,
-                    match: peer.match,
-                    next: peer.next,
-                    inflightMessages: peer.inflights.count,
-                    inflightBytes: peer.inflights.bytes,
-                    isRecentlyActive: peer.isRecentlyActive
-                )
-            }
-        )
+extension RaftStatus {
+    init(_ node: RaftNode, uncommittedBytes: Int, pendingReads: Int, peers: [Peer]) {
+        id = node.id
+        group = node.group
+        role = node.role
+        term = node.term
+        vote = node.vote
+        leader = node.leader
+        firstIndex = node.firstIndex
+        lastIndex = node.lastIndex
+        stableIndex = node.stableIndex
+        commitIndex = node.commitIndex
+        appliedIndex = node.appliedIndex
+        membership = node.membership
+        isFaulty = node.isFaulty
+        anomalies = node.anomalies
+        transferTarget = node.transferringTo
+        self.uncommittedBytes = uncommittedBytes
+        self.pendingReads = pendingReads
+        self.peers = peers
+    }
+}
+
+extension RaftStatus.Peer {
+    init(_ progress: Progress) {
+        id = progress.id
+        isLearner = !progress.isVoter && !progress.isOutgoingVoter
+        state = progress.state
+        match = progress.match
+        next = progress.next
+        inflightMessages = progress.inflights.count
+        inflightBytes = progress.inflights.bytes
+        isRecentlyActive = progress.isRecentlyActive
     }
 }

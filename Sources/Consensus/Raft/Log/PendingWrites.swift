@@ -20,9 +20,10 @@ struct PendingWrites: Sendable {
     private var writes: Deque<Write> = []
 
     var isEmpty: Bool { writes.isEmpty }
-    var count: Int { writes.count }
 
     mutating func begin(term: Term, vote: NodeID?, index: LogIndex, validThrough: LogIndex) {
+        assert(validThrough <= index, "a write covers only entries of the log")
+        assert(term >= writes.last?.term ?? 0, "writes are in term order")
         writes.append(Write(term: term, vote: vote, index: index, validThrough: validThrough))
     }
 

@@ -52,6 +52,18 @@ package struct RaftLog: Sendable {
                 termStarts.append(TermStart(index: entry.index, term: entry.term))
             }
         }
+        assertInvariants()
+    }
+
+    @inline(__always)
+    func assertInvariants() {
+        assert(firstIndex >= 1 && firstIndex - 1 <= lastIndex, "the retained range is valid")
+        assert(applied <= applying, "only entries that were handed out are applied")
+        assert(applying <= commit, "only committed entries are handed out to be applied")
+        assert(commit <= lastIndex, "committed entries are in the log")
+        assert(stable <= handed, "only entries that storage has received are durable")
+        assert(handed <= lastIndex, "truncated entries do not count as written")
+        assert(lastIndex - stable <= LogIndex(memory.count), "entries stay in memory until they are durable")
     }
 
     private static func isSuffix(_ entries: [Entry], of lastIndex: LogIndex) -> Bool {
@@ -83,6 +95,40 @@ package struct RaftLog: Sendable {
     package func isUpToDate(lastIndex: LogIndex, lastTerm: Term) -> Bool {
         lastTerm > self.lastTerm || (lastTerm == self.lastTerm && lastIndex >= self.lastIndex)
     }
+
+    /// Whether the candidate has every entry that this replica may have helped to commit.
+    ///
+    /// A replica that is no longer a voter may also vote for a shorter log. Example: a partition with a single replica
+    /// moves from node 1 to node 2, and entry 101 is the change. Node 1 led until then and has written entry 102. Node
+    /// 2 has entry 101, but does not know that it is committed, so it still needs the vote of node 1. If node 1
+    /// insisted on entry 102, it would refuse forever.
+    func isCovered(by request: VoteRequest, isVoter: Bool) -> Bool {
+        if isUpToDate(lastIndex: request.lastIndex, lastTerm: request.lastTerm) { return true }
+        guard !isVoter, !hasMembershipAhead else { return false }
+        // Only if the same leader wrote both logs: the candidate's log then contains everything that this replica has
+        // applied. Entries that a leader of another term wrote after the change may already be committed.
+        return request.lastTerm == lastTerm && request.lastIndex >= applied
+    }
+
+    /// Whether the entries are consecutive from `from` on, and have the same terms as in the log.
+    func contains(_ entries: ArraySlice<Entry>, from: LogIndex) -> Bool {
+        var index = from
+        for entry in entries {
+            guard entry.index == index, term(at: index) == entry.term else { return false }
+            index += 1
+        }
+        return true
+    }
+
+    /// The reply to an append whose previous entry is not in this log.
+    func rejection(of request: AppendRequest) -> AppendReply {
+        let hint = lastPossibleMatch(index: request.previousIndex, term: request.previousTerm)
+        return AppendReply(index: request.previousIndex, rejected: true, hintIndex: hint.index, hintTerm: hint.term)
+    }
+
+    /// The reply that makes the leader forget what this replica has acknowledged, and start over at the end of this
+    /// log.
+    var repairRequest: AppendReply { AppendReply(index: 0, rejected: true, hintIndex: lastIndex, hintTerm: lastTerm) }
 
     /// The largest index up to `index` whose term is at most `term`, and its term. Two logs can match at most up to
     /// there. The term is 0 if the result is below the retained log.
@@ -132,6 +178,7 @@ package struct RaftLog: Sendable {
         lastIndex = index
         handed = min(handed, index)
         stable = min(stable, index)
+        assertInvariants()
     }
 
     /// Entries in memory from `from` on, up to `maxBytes` but at least one.
@@ -244,6 +291,7 @@ package struct RaftLog: Sendable {
         guard evictable >= memoryFirst else { return 0 }
         let count = min(Int(evictable + 1 - memoryFirst), limit)
         memory.removeFirst(count)
+        assertInvariants()
         return count
     }
 
@@ -255,10 +303,22 @@ package struct RaftLog: Sendable {
         let covering = termStarts.lastIndex { $0.index <= index } ?? 0
         termStarts.removeFirst(covering)
         firstIndex = index + 1
+        assertInvariants()
     }
 
-    /// Replaces the log by a durable snapshot, and the retained entries that lead up to it.
+    /// Whether the snapshot ends above the commit index, at an entry that is not in this log.
+    func needs(_ snapshot: SnapshotDescriptor) -> Bool {
+        snapshot.index > commit && snapshot.index <= LogIndex.max / 2 && term(at: snapshot.index) != snapshot.term
+    }
+
+    /// Commits up to a snapshot that ends inside this log. Later entries stay, because they may be acknowledged.
+    mutating func fastForward(to snapshot: SnapshotDescriptor) {
+        if term(at: snapshot.index) == snapshot.term { commitTo(snapshot.index) }
+    }
+
+    /// Replaces the log with a durable snapshot, and the retained entries that lead up to it.
     package mutating func restore(_ descriptor: SnapshotDescriptor, firstRetained: LogIndex, termStarts: [TermStart]) {
+        precondition(descriptor.index > commit, "a snapshot never rolls back committed entries")
         let isCovered =
             firstRetained >= 1 && firstRetained <= descriptor.index
             && (termStarts.first.map { $0.index <= firstRetained } ?? false)
@@ -273,6 +333,7 @@ package struct RaftLog: Sendable {
         applying = lastIndex
         handed = lastIndex
         stable = lastIndex
+        assertInvariants()
     }
 }
 

@@ -22,12 +22,13 @@ struct ReadIndex: Sendable {
     var count: Int { pending.count }
 
     mutating func add(context: UInt64, index: LogIndex) {
+        assert(index >= pending.last?.state.index ?? 0, "a later read never sees an older commit index")
         pending.append(Pending(state: ReadState(context: context, index: index), round: round + 1))
         isRoundDue = true
     }
 
     /// A round is due even without reads.
-    mutating func askForRound() { isRoundDue = true }
+    mutating func requestRound() { isRoundDue = true }
 
     /// Confirms all reads without a round.
     mutating func releaseAll(into states: inout [ReadState]) {

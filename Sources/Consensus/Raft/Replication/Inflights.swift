@@ -25,6 +25,7 @@ package struct Inflights: Sendable {
 
     /// Adds a message with entries up to `lastIndex`.
     package mutating func add(lastIndex: LogIndex, bytes: Int) {
+        assert(lastIndex > messages.last?.lastIndex ?? 0, "entries are sent in order")
         messages.append(Message(lastIndex: lastIndex, bytes: bytes))
         self.bytes += bytes
     }
@@ -35,6 +36,7 @@ package struct Inflights: Sendable {
             messages.removeFirst()
             bytes -= first.bytes
         }
+        assert(messages.isEmpty ? bytes == 0 : bytes >= 0, "bytes are freed exactly once")
     }
 
     package mutating func removeAll() {

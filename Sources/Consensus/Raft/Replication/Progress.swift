@@ -109,6 +109,7 @@ package struct Progress: Sendable {
 
     /// An append was sent: `count` entries from `next` on, with the leader's commit index.
     package mutating func sent(count: Int, bytes: Int, commit: LogIndex) {
+        assert(match < next, "acknowledged entries are not sent again")
         let last = next - 1 + LogIndex(count)
         sentCommit = max(sentCommit, min(commit, last))
         isAppendForced = false

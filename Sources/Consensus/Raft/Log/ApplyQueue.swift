@@ -1,0 +1,122 @@
+import Primitives
+
+/// Decides what the state machine gets next, and when: a restored snapshot, or a batch of committed entries from memory
+/// or from disk.
+struct ApplyQueue: Sendable {
+    private enum Postponement {
+        case none
+        case postponed
+        /// A batch that was postponed once is not postponed again, however busy the group is.
+        case resumed
+    }
+
+    /// A follower that defers applying collects this many entries, so only one acknowledgement per batch has to wait
+    /// for the state machine.
+    private static let followerBatch: LogIndex = 16
+
+    private let id: NodeID
+    private let maxBytes: Int
+    private let defersOnFollowers: Bool
+    /// A follower does not defer applying the entries up to here.
+    private var urgentThrough: LogIndex
+    private var postponement = Postponement.none
+    /// A restored snapshot that was not handed out yet.
+    private var snapshot: SnapshotDescriptor?
+    /// The index of the last restored snapshot. The state machine may not contain it yet.
+    private(set) var snapshotIndex: LogIndex = 0
+    private var isReadPending = false
+    /// The entries to apply could not be read from disk. The next tick retries.
+    private var hasReadFailed = false
+    private var entriesFromDisk: [Entry] = []
+
+    init(id: NodeID, settings: RaftSettings, lastIndex: LogIndex) {
+        self.id = id
+        maxBytes = settings.maxCommittedBytesPerReady
+        defersOnFollowers = settings.deferral == .entries
+        urgentThrough = lastIndex
+    }
+
+    var hasSnapshot: Bool { snapshot != nil }
+
+    /// Whether `take` would hand out entries, or request them from disk.
+    @inline(__always)
+    func hasEntries(in log: RaftLog, role: Role) -> Bool {
+        guard log.applied == log.applying, log.applying < log.appliableEnd, snapshot == nil, postponement != .postponed
+        else { return false }
+        let mayWait = defersOnFollowers && role == .follower && log.applying >= urgentThrough
+        if mayWait, log.appliableEnd - log.applying < Self.followerBatch { return false }
+        return log.applying + 1 >= log.memoryFirst || !entriesFromDisk.isEmpty || !isReadPending
+    }
+
+    mutating func take(into ready: inout Ready, log: inout RaftLog, role: Role) {
+        if hasSnapshot {
+            ready.snapshot = snapshot.take()
+            return
+        }
+        guard hasEntries(in: log, role: role) else { return }
+        if !entriesFromDisk.isEmpty {
+            swap(&ready.committed, &entriesFromDisk)
+            entriesFromDisk.removeAll(keepingCapacity: true)
+            if let last = ready.committed.last { log.applyingTo(last.index) }
+        } else if log.applying + 1 >= log.memoryFirst {
+            log.takeCommitted(into: &ready.committed, maxBytes: maxBytes)
+        } else {
+            isReadPending = true
+            ready.logReads.append(LogRead(peer: id, from: log.applying + 1, maxBytes: maxBytes))
+            return
+        }
+        assert(ready.committed.first?.index == log.applied + 1, "entries are applied in order, without gaps")
+        assert(ready.committed.last?.index == log.applying, "each entry is applied once")
+        assert(log.applying <= log.appliableEnd, "only committed, durable entries are applied")
+    }
+
+    /// The log was replaced with this snapshot, which makes entries read from the old log useless.
+    mutating func restore(_ descriptor: SnapshotDescriptor) {
+        entriesFromDisk.removeAll()
+        isReadPending = false
+        snapshotIndex = descriptor.index
+        snapshot = descriptor
+    }
+
+    // MARK: - Pacing
+
+    /// A follower has appended these entries. Only small commands may be deferred.
+    mutating func noteAppended(_ entries: ArraySlice<Entry>) {
+        for entry in entries where entry.kind != .command || entry.footprint > 512 { urgentThrough = entry.index }
+    }
+
+    mutating func releaseDeferred(through index: LogIndex) { urgentThrough = max(urgentThrough, index) }
+
+    mutating func pause() { postponement = .postponed }
+
+    mutating func resume() { postponement = .resumed }
+
+    /// Returns true once after each `resume`.
+    mutating func takeResumed() -> Bool {
+        guard postponement == .resumed else { return false }
+        postponement = .none
+        return true
+    }
+
+    // MARK: - Reading from disk
+
+    mutating func receive(_ entries: [Entry], for read: LogRead, log: RaftLog, anomalies: inout RaftAnomalies) {
+        guard isReadPending, entriesFromDisk.isEmpty, read.from == log.applying + 1 else { return }
+        // From `memoryFirst` on, the disk may still contain entries that were replaced in the log.
+        let end = min(log.appliableEnd, log.memoryFirst - 1)
+        let entries = entries.prefix { $0.index <= end }
+        guard !entries.isEmpty, log.contains(entries, from: read.from) else {
+            if !entries.isEmpty { anomalies.mismatchedReads += 1 }
+            hasReadFailed = true
+            return
+        }
+        isReadPending = false
+        entriesFromDisk.append(contentsOf: entries)
+    }
+
+    mutating func retryFailedRead() {
+        guard hasReadFailed else { return }
+        hasReadFailed = false
+        isReadPending = false
+    }
+}
