@@ -42,6 +42,7 @@ package struct RecordEncoder {
 
     /// Adds `item`, but with `entries` instead of its own ones.
     package mutating func add(_ item: StoredItem, entries: ArraySlice<Entry>) {
+        assert(!isPacked, "nothing is added to a finished record")
         if groups.last != item.group.rawValue { groups.append(item.group.rawValue) }
         writer.write(item, entries: entries)
     }
@@ -63,6 +64,9 @@ package struct RecordEncoder {
         packing: Bool = true
     ) -> RecordHeader {
         let plainLength = bodyLength
+        // Recovery would treat a record that breaks these rules as damage.
+        assert(durable < lsn, "a record cannot vouch for its own durability")
+        assert(plainLength <= LogLimits.recordBody, "large batches are split into several records")
         if packing, plainLength >= LZ4.minimumLength {
             packed.append(contentsOf: repeatElement(0, count: RecordHeader.size))
             let length = writer.bytes.withUnsafeBytes {
@@ -87,6 +91,7 @@ package struct RecordEncoder {
         } else {
             RecordEncoder.seal(&writer.bytes, groups, &header)
         }
+        assert(record.count == header.totalLength, "the header leads to the next record")
         return header
     }
 

@@ -46,7 +46,7 @@ package struct SegmentBuilder {
 
     /// Returns the complete file with its header and footer. At least one entry must have been appended.
     package mutating func finish() -> (bytes: [UInt8], header: SegmentHeader, footer: SegmentFooter) {
-        precondition(!isEmpty, "an empty segment")
+        precondition(!isEmpty, "a segment has at least one entry")
         if blockCount > 0 { closeBlock() }
         header.last = next - 1
         bytes.withUnsafeMutableBytes { header.encode(into: $0) }
@@ -77,6 +77,8 @@ package struct SegmentBuilder {
     }
 
     private mutating func closeBlock() {
+        precondition(blockCount > 0 && blockFirst + LogIndex(blockCount) == next, "a block holds consecutive entries")
+        assert(block.count <= LogLimits.segmentBlock, "readers accept the size of the block")
         footer.blocks.append(BlockPosition(first: blockFirst, offset: bytes.count))
         footer.plainBytes += block.count
         let headOffset = bytes.count

@@ -25,6 +25,7 @@ package struct WALFileHeader: Equatable, Sendable {
     }
 
     package func encode() -> [UInt8] {
+        precondition(firstLSN > 0, "LSNs start at 1")
         var bytes = [UInt8](repeating: 0, count: WALFileHeader.size)
         bytes.withUnsafeMutableBytes { target in
             target.put(WALFileHeader.magic, at: 0)

@@ -76,6 +76,7 @@ struct GroupLoader<D: Disk> {
             guard try open(segment.name, segment.first, segment.end) else { break }
         }
         finish()
+        log.assertInvariants()
     }
 
     /// Adds one segment to the log. Returns false if the log ends before it.

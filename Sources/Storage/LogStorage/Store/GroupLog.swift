@@ -49,6 +49,14 @@ struct GroupLog: Sendable {
         )
     }
 
+    /// Checks that the segments and `memory` hold the log without gaps or overlaps.
+    func assertInvariants() {
+        assert(first <= flushedUpTo + 1, "entries below the first index are not in memory")
+        assert(segments.last?.end ?? flushedUpTo == flushedUpTo, "memory continues where the segments end")
+        assert(zip(segments, segments.dropFirst()).allSatisfy { $0.end + 1 == $1.first }, "segments are contiguous")
+        assert(segments.allSatisfy { $0.end <= $0.header.last }, "a segment is valid only as far as its file reaches")
+    }
+
     /// Whether entries from `index` on may be appended to a log that ends at `last`.
     func accepts(_ index: LogIndex, after last: LogIndex) -> Bool {
         if index == last + 1 { return true }
@@ -70,6 +78,7 @@ struct GroupLog: Sendable {
             termStarts.append(TermStart(index: entry.index, term: entry.term))
         }
         memory.append(contentsOf: entries)
+        assert(last == entries.last?.index, "the log ends with the appended entries")
         isDiscarded = false
     }
 
@@ -89,10 +98,13 @@ struct GroupLog: Sendable {
             if let tail = segments.indices.last { segments[tail].end = min(segments[tail].end, index) }
         }
         while let start = termStarts.last, start.index > index, termStarts.count > 1 { termStarts.removeLast() }
+        precondition(last == index, "truncation removes exactly the entries above the index")
+        assertInvariants()
     }
 
     /// Restarts with an empty log at `index`, after a snapshot that is ahead of the old log.
     mutating func restart(at index: LogIndex) {
+        precondition(index > last + 1, "a log restarts only after a snapshot that is ahead of it")
         lowestReplaced = 0
         obsolete.append(contentsOf: segments.map(\.name))
         segments = []
@@ -141,6 +153,7 @@ struct GroupLog: Sendable {
         memory.removeFirst(Int(segment.end - flushedUpTo))
         flushedUpTo = segment.end
         segments.append(segment)
+        assertInvariants()
     }
 
     /// Removes whole segments below `index` from the log, and returns their names. If no segment is left, unflushed
@@ -158,6 +171,7 @@ struct GroupLog: Sendable {
             memory.removeFirst(Int(next - 1 - flushedUpTo))
             flushedUpTo = next - 1
         }
+        assertInvariants()
         return names
     }
 

@@ -46,6 +46,7 @@ struct LogState: Sendable {
         groups.append(GroupLog(group: group))
         groups[groups.count - 1].isFaulty = isFaulty
         activeIndices.append(0)
+        precondition(activeIndices.count == groups.count && slots.count == groups.count, "each group has one slot")
         return groups.count - 1
     }
 
@@ -60,6 +61,8 @@ struct LogState: Sendable {
 
     /// Notes a record that was written to the active file, which is used up to `end`.
     mutating func noteWritten(_ lsn: UInt64, end: Int, items: Int, entries: Int) {
+        assert(lsn > durableLSN, "a durable record is never overwritten")
+        assert(end > active?.end ?? 0, "the active file only grows")
         writtenLSN = lsn
         active?.end = end
         statistics.items += UInt64(items)
@@ -96,6 +99,8 @@ struct LogState: Sendable {
 
     /// Replaces the whole log of a group, but keeps its term and vote.
     mutating func replaceLog(_ slot: Int, with log: GroupLog) {
+        precondition(log.group == groups[slot].group, "a slot always belongs to the same group")
+        log.assertInvariants()
         for file in sealed.indices where slot < sealed[file].lastIndices.count { sealed[file].lastIndices[slot] = 0 }
         activeIndices[slot] = 0
         let state = groups[slot].hardState
@@ -106,6 +111,7 @@ struct LogState: Sendable {
     /// Moves the complete active file to the sealed files.
     mutating func seal() {
         guard let active else { return }
+        assert(active.sequence > sealed.last?.sequence ?? 0, "files are sealed in order")
         sealed.append(
             SealedFile(
                 sequence: active.sequence,

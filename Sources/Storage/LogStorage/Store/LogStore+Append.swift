@@ -90,7 +90,8 @@ extension LogStore {
     /// true for it, and nothing may be staged.
     @_specialize(where D == PosixDisk)
     package func append(_ entry: Entry, of group: GroupID, hardState: HardState?) throws(StorageError) {
-        assert(writer.encoder.isEmpty && hasRoom(bytes: entry.data.count, items: 1))
+        assert(writer.encoder.isEmpty, "nothing is staged")
+        assert(hasRoom(bytes: entry.data.count, items: 1), "the entry fits in the active file")
         let (slot, incarnation) = try locked { (state) throws(StorageError) in
             try state.checkUsable()
             let slot = state.slot(of: group)
@@ -153,6 +154,8 @@ extension LogStore {
             writer.isCutOff = true
             throw failure
         }
+        assert(sync.lsn >= writer.durableLSN, "the durable position never moves back")
+        precondition(sync.lsn < writer.nextLSN, "only written records become durable")
         writer.durableLSN = sync.lsn
         shared.withLock { state in
             state.durableLSN = sync.lsn
@@ -278,6 +281,8 @@ extension LogStore {
     /// unchanged, and the next record overwrites whatever was written of this one.
     private func write(type: RecordType) throws(StorageError) {
         guard let file = writer.file else { return }
+        assert(!writer.isCutOff, "nothing is appended to a file whose sync has failed")
+        assert(writer.offset % RecordHeader.alignment == 0, "records are aligned")
         let header = writer.encoder.finish(
             type: type,
             salt: writer.header.salt,
@@ -285,6 +290,7 @@ extension LogStore {
             durable: writer.durableLSN
         )
         let end = writer.offset + header.totalLength
+        assert(end <= writer.capacity, "a record fits in the preallocated file")
         writer.encoder.fill(LogStore.restOfPage(from: writer.offset, to: end, capacity: writer.capacity))
         do throws(DiskError) {
             try disk.writeAll(file, writer.encoder.record, at: writer.offset)
@@ -325,6 +331,7 @@ extension LogStore {
     /// memory.
     func rotate(reserving bound: Int = 0, recycling: Bool = true) throws(StorageError) {
         if !writer.isCutOff { _ = try sync() }
+        assert(writer.isCutOff || writer.durableLSN == writer.nextLSN - 1, "a file is durable before it is sealed")
         let sequence = writer.header.sequence + 1
         let first = writer.durableLSN + 1
         let header = WALFileHeader(salt: writer.salts.next() | 1, sequence: sequence, firstLSN: first)

@@ -138,6 +138,7 @@ extension LogStore {
             log.flushedUpTo = segment.end
             log.nextSequence += 1
         }
+        precondition(log.last >= descriptor.index, "an installed log reaches its snapshot")
         return PreparedLog(log: log)
     }
 

@@ -167,6 +167,7 @@ extension LogStore {
                 throw report(error, reading: segment, group: run.group, slot: run.slot)
             }
         }
+        assert(builder.nextIndex == lastSegment.end + 1, "a merge keeps every valid entry")
         let merged = try write(&builder, group: run.group, incarnation: run.incarnation)
         let removable = shared.withLock { state -> [String] in
             guard state.groups[run.slot].incarnation == run.incarnation else { return [] }
@@ -387,6 +388,7 @@ extension GroupLog {
         // A process that crashed during the same merge may have left a file with this name, which recovery listed as
         // obsolete. It has just been written again, so it must stay.
         obsolete.removeAll { $0 == merged.name }
+        assertInvariants()
         return old.map(\.name)
     }
 }

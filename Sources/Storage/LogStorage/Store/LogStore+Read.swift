@@ -22,6 +22,7 @@ extension LogStore {
             switch place {
             case .nowhere: return entries
             case .memory(let found):
+                assert(found.first?.index == next, "a read has no gap between segments and memory")
                 entries.append(contentsOf: found)
                 return entries
             case .segment(let segment, let slot):
