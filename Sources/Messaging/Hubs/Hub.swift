@@ -12,225 +12,293 @@ import Rooms
 /// The hub does not know who owns the rooms. It sends `requests`, and gets the answers through `receive`, either from
 /// the relays of a cluster or from Redis.
 ///
+/// This type sends publishes itself, and passes every other call and message to the part that handles its subject. The
+/// parts share a `SessionRegistry`, and each depends only on those that `init` creates before it.
+///
 /// Confined to one thread.
 package final class Hub {
-    package internal(set) var settings: HubSettings
-    /// For the whole shard: its broker and its edge spend from it, too.
+    /// The budget of the whole shard: its broker and its edge spend from it, too.
     package let budget: WorkBudget
-    /// The events for client connections, in order.
-    package var directives: [EdgeDirective] = []
-    /// The requests to relays, in order, each with the shard of the partition's relay.
-    package var requests: [(shard: Int, request: RoomRequest)] = []
-    /// Gaps that subscribers were told about.
-    package private(set) var gapsAnnounced: UInt64 = 0
-
-    /// Whoever answers the requests keeps it up to date.
+    /// Kept up to date by whoever answers the requests.
     package var backlog = Backlog()
-    /// The publishes of this turn, which no relay has counted yet.
-    private var coming = Backlog.Amount()
-    /// Best-effort publishes whose answers are delayed to slow their clients down, and until when at most.
-    private var paced: [RequestToken] = []
-    private var pacedUntil = Instant.zero
-    private static let pace = Interval.milliseconds(200)
-    private static let unstored = PublishOutcome.appended(Position(epoch: 0, offset: 0))
-
-    /// Whoever answers the requests knows `RoomOperation`s and tables.
+    /// Whether the rooms' owners support `RoomOperation`s and tables.
     package var supportsOperations = false
-    /// Whoever answers the requests knows `Author`s and `CursorDetails`.
-    package var tracksAuthorsAndAttempts = false
-
-    private(set) var now: Instant
-    var table: SessionTable
-    var fetches: [UInt64: FetchPurpose] = [:]
-    /// Subscriptions whose consumers' positions are not stored yet. They are looked at on each tick.
-    var storing: [StoringCursor] = []
-    private var lastToken: UInt64 = 0
-    /// Sessions whose connections have ended, and that have not left all their rooms yet.
-    private var closing: Set<SessionID> = []
-    private var pages = PageRequests()
-    /// See `beginTurn`.
-    private(set) var turn: UInt64 = 1
-    /// Subscriptions that begin in the next turn.
-    var beginLater: [(token: RequestToken, room: HubRoomID, options: SubscribeOptions)] = []
-    /// Subscriptions that have caught up and may join the live list in the next turn.
-    var levelLater: [(slot: UInt32, room: HubRoomID)] = []
-    /// Rooms whose number of subscribers has changed since the relay was told.
-    var untold: [HubRoomID] = []
-    /// Subscriptions that the owner has to count before they begin.
-    var counting: [UInt64: (token: RequestToken, room: RoomName, options: SubscribeOptions)] = [:]
-    var patterns = PatternSubscriptions()
-    var channelQueries: [UInt64: ChannelGathering] = [:]
-    /// Only rooms with presence have an entry.
-    var present: [HubRoomID: PresentSessions] = [:]
-    /// The rooms whose lists of members are followed, by serial number.
-    var followed: [UInt64: RoomName] = [:]
-    /// The answers to reads of keys that the node has made itself, with the numbers of their requests.
+    /// The replies to the node's own reads of Redis keys, with their request numbers. The broker takes them.
     package var ownReads: [(number: UInt64, result: Result<KeyOutcome, RequestError>)] = []
     /// The numbers of the broker's own counted publishes that were answered. The broker takes them.
     package var ownPublishes: [UInt64] = []
 
-    /// Nil unless the rooms are still in Redis, or may be.
-    var detour: TakeoverRoute?
-    var detourWork = DetourWork()
+    /// The publishes of this turn, which no relay has added to the backlog yet.
+    private var uncounted = Backlog.Amount()
+    private var pacing = PublishPacing()
 
-    var classChanges: [ClassChange] = []
-    /// When to look at them next.
-    var nextClassChange = Instant.zero
-    /// Where subscriptions continue that clients have to renew because their room's class has changed.
-    var renewals: [Renewal: Position] = [:]
-    var renewalsEnd = Instant.zero
+    private let context: HubContext
+    private let registry: SessionRegistry
+    private let router: RequestRouter
+    private let presence: HubPresence
+    private let counts: SubscriberCounts
+    private let patterns: PatternSubscriptions
+    private let channelQueries: ChannelQueries
+    private let pages: PageRequests
+    private let historyQueries: HistoryQueries
+    private let catchUp: CatchUpReads
+    private let acknowledgements: ConsumerAcknowledgements
+    private let delivery: LiveDelivery
+    private let departures: Departures
+    private let starts: StartPositions
+    private let subscribes: SubscribeRequests
+    private let registrations: RoomRegistrations
+    private let classChanges: DeliveryClassChanges
 
     package init(settings: HubSettings, now: Instant) {
-        self.settings = settings
-        table = SessionTable(nodeSubscriptions: settings.nodeSubscriptions)
         budget = WorkBudget(limit: settings.workLimit)
-        self.now = now
+        context = HubContext(settings: settings, now: now)
+        registry = SessionRegistry(nodeSubscriptions: settings.nodeSubscriptions)
+        router = RequestRouter(context: context, registry: registry)
+        presence = HubPresence(context: context, registry: registry, router: router)
+        counts = SubscriberCounts(context: context, registry: registry, router: router)
+        patterns = PatternSubscriptions(context: context, router: router)
+        channelQueries = ChannelQueries(context: context, router: router)
+        pages = PageRequests(context: context, router: router, budget: budget)
+        historyQueries = HistoryQueries(context: context, router: router)
+        catchUp = CatchUpReads(context: context, registry: registry, router: router)
+        acknowledgements = ConsumerAcknowledgements(
+            context: context,
+            registry: registry,
+            router: router,
+            catchUp: catchUp
+        )
+        delivery = LiveDelivery(
+            context: context,
+            registry: registry,
+            catchUp: catchUp,
+            acknowledgements: acknowledgements
+        )
+        departures = Departures(
+            context: context,
+            registry: registry,
+            router: router,
+            budget: budget,
+            presence: presence,
+            counts: counts
+        )
+        starts = StartPositions(
+            context: context,
+            registry: registry,
+            router: router,
+            catchUp: catchUp,
+            acknowledgements: acknowledgements,
+            departures: departures
+        )
+        subscribes = SubscribeRequests(
+            context: context,
+            registry: registry,
+            router: router,
+            counts: counts,
+            starts: starts,
+            departures: departures
+        )
+        registrations = RoomRegistrations(
+            context: context,
+            registry: registry,
+            router: router,
+            subscribes: subscribes,
+            starts: starts,
+            departures: departures,
+            delivery: delivery
+        )
+        classChanges = DeliveryClassChanges(
+            context: context,
+            registry: registry,
+            subscribes: subscribes,
+            registrations: registrations
+        )
+        router.onRefusal = { [unowned self] in receive($0) }
     }
+
+    // MARK: Settings
+
+    package var settings: HubSettings { context.settings }
+
+    /// Whether the rooms' owners support `Author`s and `CursorDetails`.
+    package var tracksAuthorsAndAttempts: Bool {
+        get { context.tracksAuthorsAndAttempts }
+        set { context.tracksAuthorsAndAttempts = newValue }
+    }
+
+    /// Applies the namespaces that the cluster has agreed on.
+    package func follow(_ namespaces: NamespaceTable) { classChanges.adopt(namespaces) }
+
+    package func policy(of room: HubRoomID) -> NamespacePolicy { registry[room].policy }
+    package func policy(for room: RoomName) -> NamespacePolicy { context.policy(for: room) }
+    /// Same as `policy(for:).deliveryClass.isLogged`, but does not copy the policy.
+    package func stores(_ room: RoomName) -> Bool { context.settings.namespaces.deliveryClass(of: room).isLogged }
 
     // MARK: Time
 
-    package func advance(now: Instant) { self.now = max(self.now, now) }
+    package func advance(now: Instant) { context.advance(now: now) }
 
     /// Starts a new turn. All directives of the previous turn must have been handled. Call it before messages are
     /// received: the live list of a room is read when a `.broadcast` is handled, so a session that must not get that
     /// message may only join the list afterwards.
     package func beginTurn() {
-        turn += 1
-        coming = Backlog.Amount()
-        if !paced.isEmpty, !isBackedUp || pacedUntil <= now {
-            for token in paced { directives.append(.published(token, .success(Hub.unstored))) }
-            paced.removeAll()
-        }
-        if !beginLater.isEmpty {
-            let waiting = beginLater
-            beginLater.removeAll()
-            for (token, room, options) in waiting { begin(token, room, options) }
-        }
-        if !levelLater.isEmpty {
-            let waiting = levelLater
-            levelLater.removeAll()
-            for (slot, room) in waiting {
-                if let row = table.row(slot, room) { advance(slot, row) }
-            }
-        }
-        if !classChanges.isEmpty { changeClasses() }
+        registry.beginTurn()
+        uncounted = Backlog.Amount()
+        if pacing.isDelaying { pacing.release(isBackedUp: isBackedUp, in: context) }
+        if registry.hasDeferred { subscribes.startDeferred() }
+        if catchUp.hasDeferred { catchUp.advanceDeferred() }
+        if classChanges.isDue { classChanges.applyDue() }
         budget.resume()
     }
 
-    /// Fails subscriptions that have waited too long for an owner, and repeats failed reads. Call it about every 10 ms.
+    /// Fails subscriptions that have waited too long for an owner, and retries failed reads. Call it about every 10 ms.
     package func tick() {
         budget.renewForTick()
         budget.resume()
-        tellCounts()
-        if !renewals.isEmpty, renewalsEnd <= now { renewals.removeAll() }
-        for (token, pattern) in patterns.takeOverdue(at: now) { directives.append(.patternSubscribed(token, pattern)) }
-        tickStoring()
-        tickDetour()
-        for room in table.restlessRooms() {
-            if !table[room].waiting.isEmpty { tickWaiting(room) }
-            for slot in table[room].behind {
-                if let row = table.row(slot, room) { advance(slot, row) }
-            }
+        counts.flush()
+        subscribes.expireRenewals()
+        patterns.finishOverdue()
+        starts.retryUnstoredCursors()
+        router.expireHeldRequests()
+        for room in registry.roomsNeedingTick() {
+            subscribes.retryWaiting(in: room)
+            catchUp.advanceAll(in: room)
         }
     }
 
-    // MARK: Relays
+    package func perform(_ share: WorkBudget.Share, _ job: @escaping WorkBudget.Job) { budget.perform(share, job) }
+
+    // MARK: Output and input
+
+    /// The events for client connections, in order. The caller drains them.
+    package var directives: [EdgeDirective] {
+        get { context.directives }
+        _modify { yield &context.directives }
+    }
+
+    /// The requests to relays, in order, each with the shard of the partition's relay. The caller drains them.
+    package var requests: [(shard: Int, request: RoomRequest)] {
+        get { router.relayRequests }
+        _modify { yield &router.relayRequests }
+    }
 
     package func receive(_ message: HubMessage) {
         switch message {
-        case .publications(let room, let epoch, let publications): deliver(room, epoch, publications)
+        case .publications(let room, let epoch, let publications):
+            delivery.deliver(publications, in: room, epoch: epoch)
         case .published(let token, let result) where token.session == .node:
-            detourWork.outcomes.append((token.command, result))
-        case .published(let token, let result): directives.append(.published(token, result))
+            router.partStored(number: token.command, result: result)
+        case .published(let token, let result): context.emit(.published(token, result))
         case .received(let token, _) where token.session == .node: ownPublishes.append(token.command)
-        case .received(let token, let result): directives.append(.received(token, result))
+        case .received(let token, let result): context.emit(.received(token, result))
         case .keys(let token, let result) where token.session == .node: ownReads.append((token.command, result))
-        case .keys(let token, let result): directives.append(.keys(token, result))
-        case .served(let ticket, let reply): directives.append(.served(ticket: ticket, reply: reply))
-        case .keysChanged(let changes, let author): directives.append(.keysChanged(changes, by: author))
+        case .keys(let token, let result): context.emit(.keys(token, result))
+        case .served(let ticket, let reply): context.emit(.served(ticket: ticket, reply: reply))
+        case .keysChanged(let changes, let author): context.emit(.keysChanged(changes, by: author))
         case .patternPublications(let room, let publications):
-            for publication in publications { directives.append(.patternMessage(room, publication)) }
-        case .registered(let room, let head, let live, let former): register(room, head, live: live, former: former)
+            for publication in publications { context.emit(.patternMessage(room, publication)) }
+        case .registered(let room, let head, let live, let former):
+            registrations.confirm(room, head: head, isLive: live, formerEpochs: former)
         case .fetched(let token, let room, .success(let reply)) where acceptsOperations && !reply.publications.isEmpty:
             // Later messages may overtake such a page, as they do on the links between nodes.
             budget.perform(.replies) { [unowned self] _ in
-                fetched(token, room, .success(reply))
+                fetched(.success(reply), of: room, number: token)
                 return WorkBudget.units(replying: reply.publications)
             }
-        case .fetched(let token, let room, let result): fetched(token, room, result)
-        case .resumed(let room, let epoch, let next): resume(room, epoch, next)
-        case .roomReset(let room): reset(room)
-        case .counted(let token): counted(token)
+        case .fetched(let token, let room, let result): fetched(result, of: room, number: token)
+        case .resumed(let room, let epoch, let next): delivery.resume(room, epoch: epoch, next: next)
+        case .roomReset(let room): registrations.reset(room)
+        case .counted(let token): if !subscribes.startCounted(number: token) { patterns.confirm(token) }
         case .channelReply(let token, let partition, let result):
-            if let request = pages[token] { answer(request, token, result) } else { gather(token, partition, result) }
-        case .presenceChanged(let room, let serial, let events): presenceChanged(room, serial: serial, events)
-        case .presenceListed(let serial, let members):
-            if followed[serial] != nil { directives.append(.roster(serial, members.map { .joined($0) })) }
-        case .presenceAnswered(let token, let result): directives.append(.presenceAnswered(token, result))
+            if !pages.receive(result, number: token) { channelQueries.receive(result, from: partition, number: token) }
+        case .presenceChanged(let room, let serial, let events): presence.receive(events, in: room, serial: serial)
+        case .presenceListed(let serial, let members): presence.receive(roster: members, serial: serial)
+        case .presenceAnswered(let token, let result): context.emit(.presenceAnswered(token, result))
         }
     }
 
-    func ask(_ request: RoomRequest, _ partition: PartitionID) {
-        guard detour == nil else { return sort(request, partition) }
-        requests.append((settings.map.shard(of: partition), request))
+    private func fetched(_ result: Result<FetchReply, RequestError>, of room: RoomName, number: UInt64) {
+        var result = result
+        if case .success(var reply) = result, !reply.lineage.isEmpty {
+            reply.lineage.mark(&reply.publications)
+            result = .success(reply)
+        }
+        if catchUp.receive(result, number: number) || starts.receive(result, number: number) { return }
+        historyQueries.receive(result, of: room, number: number)
     }
-
-    func nextToken() -> UInt64 {
-        lastToken += 1
-        return lastToken
-    }
-
-    func supported(_ author: Author) -> Author { tracksAuthorsAndAttempts ? author : .unknown }
-
-    func noteGap() { gapsAnnounced += 1 }
 
     // MARK: Sessions
 
     /// Opens a session for a client connection. Returns nil at the limit.
     package func openSession() -> SessionID? {
         // Closed connections must not keep new ones out.
-        if table.openSessions >= settings.maxSessions { _ = budget.runNext(.departures) }
-        return table.open(limit: settings.maxSessions)
+        if registry.openSessions >= context.settings.maxSessions { _ = budget.runNext(.departures) }
+        return registry.open(limit: context.settings.maxSessions)
     }
 
-    package func closeSession(_ session: SessionID) {
-        guard table.isOpen(session), closing.insert(session).inserted else { return }
-        windUp(session)
+    package func closeSession(_ session: SessionID) { departures.close(session) }
+
+    package var sessionCount: Int { registry.openSessions }
+    package var roomCount: Int { registry.roomCount }
+
+    /// Adds an event to the lifecycle room.
+    package func report(_ visit: VisitChange, in room: RoomName) {
+        let partition = context.partition(of: room)
+        router.send(.lifecycle(partition, visit), to: partition)
     }
 
-    /// Takes the session out of its rooms, a few at a time. A Redis client may be in 100,000, and thousands of
-    /// connections may end at once.
-    private func windUp(_ session: SessionID) {
-        budget.perform(.departures) { [unowned self] _ in
-            let rooms = table.rooms(of: session.slot, atMost: 512)
-            for room in rooms { remove(session.slot, room) }
-            if table.subscriptionCount(of: session.slot) > 0 {
-                windUp(session)
-            } else {
-                table.close(session)
-                closing.remove(session)
-            }
-            return 2 * rooms.count
-        }
+    // MARK: Subscriptions
+
+    /// Answered by `.subscribed`.
+    package func subscribe(_ token: RequestToken, room: RoomName, options: SubscribeOptions) {
+        subscribes.subscribe(token, to: room, options: options)
     }
 
-    package func perform(_ share: WorkBudget.Share, _ job: @escaping WorkBudget.Job) { budget.perform(share, job) }
+    /// Returns false if the session was not subscribed.
+    @discardableResult
+    package func unsubscribe(_ session: SessionID, room name: RoomName) -> Bool {
+        guard let room = registry.subscription(of: session, to: name)?.room else { return false }
+        departures.remove(session.slot, from: room)
+        return true
+    }
 
-    package var sessionCount: Int { table.openSessions }
-    package var roomCount: Int { table.roomCount }
+    // MARK: Delivery
 
     /// The slots of the sessions that get `.broadcast`.
-    package func liveSubscribers(of room: HubRoomID) -> [UInt32] { table[room].live }
-    package func roomName(of room: HubRoomID) -> RoomName { table[room].name }
-    package func policy(of room: HubRoomID) -> NamespacePolicy { table[room].policy }
-    package func policy(for room: RoomName) -> NamespacePolicy { settings.namespaces.policy(for: room) }
-    /// Same as `policy(for:).deliveryClass.isLogged`, but does not copy the policy.
-    package func stores(_ room: RoomName) -> Bool { settings.namespaces.deliveryClass(of: room).isLogged }
+    package func liveSubscribers(of room: HubRoomID) -> [UInt32] { registry[room].live }
+    package func roomName(of room: HubRoomID) -> RoomName { registry[room].name }
+    /// The number of gaps that were announced to subscribers.
+    package var gapsAnnounced: UInt64 { context.gapsAnnounced }
 
-    // MARK: Publish
+    /// The connection's queue is full. Live messages of this stored room will be read from the log later.
+    package func pause(_ session: SessionID, _ room: HubRoomID, nextOffset: UInt64) {
+        catchUp.pause(session, in: room, nextOffset: nextOffset)
+    }
+
+    /// The connection's queue has space again.
+    package func sessionWritable(_ session: SessionID) { catchUp.unpause(session) }
+
+    /// Returns how many messages were acknowledged for the first time.
+    @discardableResult
+    package func acknowledge(_ session: SessionID, room: RoomName, position: Position) throws(RequestError) -> UInt64 {
+        try acknowledgements.acknowledge(position, by: session, in: room)
+    }
+
+    /// Stores the session's cursor immediately, with these failed attempts unless it already has later ones. Returns
+    /// false if the session has no cursor in the room, or without `tracksAuthorsAndAttempts`.
+    package func storeCursor(_ session: SessionID, _ room: HubRoomID, failures: FailedAttempts) -> Bool {
+        acknowledgements.record(failures, of: session, in: room)
+    }
+
+    /// Answered by `.history`.
+    package func history(_ token: RequestToken, room: RoomName, since: Position?, limit: Int, reverse: Bool) {
+        historyQueries.start(token, room: room, since: since, limit: limit, reverse: reverse)
+    }
+
+    // MARK: Publishing
 
     /// True if clients should wait for the answer to one request before their next one is read.
-    package var isBackedUp: Bool { backlog.isBackedUp(with: coming) }
+    package var isBackedUp: Bool { backlog.isBackedUp(with: uncounted) }
 
     /// Answered by `.published`. `body` is an encoded `MessageBody`.
     package func publish(
@@ -248,133 +316,51 @@ package final class Hub {
             producer: producer,
             idempotencyKey: idempotencyKey,
             body: stamped(body, policy),
-            author: supported(author)
+            author: context.supported(author)
         )
         send(command.encoded(), to: room, token)
     }
 
-    /// No owner answers a best-effort message, so the hub does.
+    /// Publishes a best-effort message.
     private func announce(_ token: RequestToken, _ room: RoomName, _ body: ArraySlice<UInt8>) {
-        guard !backlog.isOutOfMemory else { return directives.append(.published(token, .failure(.busy))) }
-        let partition = settings.map.partition(of: room)
-        ask(.announce(partition, room, body: body), partition)
-        coming.bytes += body.count
-        guard isBackedUp || !paced.isEmpty else { return directives.append(.published(token, .success(Hub.unstored))) }
-        if paced.isEmpty { pacedUntil = now + Hub.pace }
-        paced.append(token)
+        guard !backlog.isOutOfMemory else { return context.emit(.published(token, .failure(.busy))) }
+        let partition = context.partition(of: room)
+        router.send(.announce(partition, room, body: body), to: partition)
+        uncounted.bytes += body.count
+        pacing.reply(to: token, isBackedUp: isBackedUp, in: context)
     }
 
     /// Like `publish`, but answered by `.received` with the number of subscribers that the message was sent to.
     package func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) {
         guard stores(room) else {
-            let partition = settings.map.partition(of: room)
+            let partition = context.partition(of: room)
             let body = stamped(body, policy(for: room))
-            ask(.announceCounted(hub: settings.shard, token, partition, room, body: body), partition)
+            router.send(
+                .announceCounted(hub: context.settings.shard, token, partition, room, body: body),
+                to: partition
+            )
             return
         }
-        guard !settings.keyedRooms.contains(room) else { return directives.append(.received(token, .failure(.keyed))) }
+        guard !context.settings.keyedRooms.contains(room) else {
+            return context.emit(.received(token, .failure(.keyed)))
+        }
         let command = PublishCommand(room: room, body: stamped(body, policy(for: room)))
         send(command.encoded(), to: room, token, isCounted: true)
     }
 
-    // MARK: Orders
-
-    /// Answered by `.published`.
-    package func perform(_ token: RequestToken, _ operation: RoomOperation) {
-        func refuse(_ error: RequestError) { directives.append(.published(token, .failure(error))) }
-        guard acceptsOperations else { return refuse(.operationsUnsupported) }
-        var operation = operation
-        switch operation {
-        // The room may have been a stored one when the message was scheduled.
-        case .cancel: break
-        case .clear(let room), .clearTable(let room): guard stores(room) else { return refuse(.notStored) }
-        case .schedule(let room, var message, let delay):
-            guard stores(room) else { return refuse(.notStored) }
-            message.body = Array(stamped(message.body[...], policy(for: room)))
-            message.author = supported(message.author)
-            operation = .schedule(room, message, delay: delay)
-        }
-        send(operation.encoded(), to: operation.room, token)
-    }
-
-    /// Asks for a page of the room's scheduled messages. Answered by `.channels`.
-    package func scheduled(_ token: RequestToken, room: RoomName, after place: SchedulePlace, limit: Int) {
-        guard acceptsOperations else { return directives.append(.channels(token, .failure(.operationsUnsupported))) }
-        channels(token, query: .scheduled(room.compacted(), after: place, limit: min(limit, SchedulePage.limitMax)))
-    }
-
-    // MARK: Tables
-
-    /// Sets or removes a key of a room's table. Answered by `.published`.
-    package func change(_ token: RequestToken, _ command: PublishCommand) {
-        if let error = tableRefusal(command.room) { return directives.append(.published(token, .failure(error))) }
-        var command = command
-        command.author = supported(command.author)
-        send(command.encoded(), to: command.room, token)
-    }
-
-    /// Answered by `.channels`.
-    package func table(_ token: RequestToken, query: TableQuery) {
-        if let error = tableRefusal(query.room) { return directives.append(.channels(token, .failure(error))) }
-        guard query.limit > 1 else { return channels(token, query: .table(query)) }
-        let partition = settings.map.partition(of: query.room)
-        guard pages.add(token, query, partition) else { return directives.append(.channels(token, .failure(.busy))) }
-        askForPage(partition)
-    }
-
-    private func askForPage(_ partition: PartitionID) {
-        let number = nextToken()
-        guard let query = pages.next(to: partition, number: number) else { return }
-        ask(.channelQuery(hub: settings.shard, token: number, partition, .table(query)), partition)
-    }
-
-    private func answer(_ request: PageRequests.Request, _ number: UInt64, _ result: Result<ChannelReply, RequestError>)
-    {
-        var (askers, units) = (request.askers, 1)
-        if case .success(.table(let page)) = result {
-            units = WorkBudget.units(replying: page.publications)
-        } else {
-            // Those behind the request would otherwise wait for one timeout after the other.
-            askers += pages.takeWaiting(for: request.partition)
-        }
-        for asker in askers {
-            budget.perform(.replies) { [unowned self, units] _ in
-                directives.append(.channels(asker, result))
-                return units
-            }
-        }
-        budget.perform(.replies) { [unowned self] _ in
-            pages.finish(number)
-            askForPage(request.partition)
-            return 0
-        }
-    }
-
-    private func tableRefusal(_ room: RoomName) -> RequestError? {
-        acceptsOperations ? stores(room) ? nil : .notStored : .operationsUnsupported
-    }
-
-    /// Adds an event to the lifecycle room.
-    package func report(_ visit: VisitChange, in room: RoomName) {
-        let partition = settings.map.partition(of: room)
-        ask(.lifecycle(partition, visit), partition)
-    }
-
-    package var acceptsOperations: Bool { supportsOperations && detour == nil }
-
     /// Sends a command to the log of the room's partition.
     private func send(_ command: [UInt8], to room: RoomName, _ token: RequestToken, isCounted: Bool = false) {
-        let partition = settings.map.partition(of: room)
-        coming = Backlog.Amount(commands: coming.commands + 1, bytes: coming.bytes + command.count)
+        let partition = context.partition(of: room)
+        uncounted = Backlog.Amount(commands: uncounted.commands + 1, bytes: uncounted.bytes + command.count)
         let request = RoomRequest.publish(
-            hub: settings.shard,
+            hub: context.settings.shard,
             token,
             partition,
             command: command[...],
-            deadline: now + settings.requestTimeout,
+            deadline: context.requestDeadline,
             isCounted: isCounted
         )
-        ask(request, partition)
+        router.send(request, to: partition)
     }
 
     /// Adds the namespace's time to live to a body that has none.
@@ -384,5 +370,115 @@ package final class Hub {
         else { return body }
         message.timeToLive = policy.messageTimeToLive
         return message.encoded()[...]
+    }
+
+    // MARK: Room operations
+
+    package var acceptsOperations: Bool { supportsOperations && router.route == .cluster }
+
+    /// Answered by `.published`.
+    package func perform(_ token: RequestToken, _ operation: RoomOperation) {
+        func refuse(_ error: RequestError) { context.emit(.published(token, .failure(error))) }
+        guard acceptsOperations else { return refuse(.operationsUnsupported) }
+        var operation = operation
+        switch operation {
+        // The room may have been stored when the message was scheduled.
+        case .cancel: break
+        case .clear(let room), .clearTable(let room): guard stores(room) else { return refuse(.notStored) }
+        case .schedule(let room, var message, let delay):
+            guard stores(room) else { return refuse(.notStored) }
+            message.body = Array(stamped(message.body[...], policy(for: room)))
+            message.author = context.supported(message.author)
+            operation = .schedule(room, message, delay: delay)
+        }
+        send(operation.encoded(), to: operation.room, token)
+    }
+
+    /// Requests a page of the room's scheduled messages. Answered by `.channels`.
+    package func scheduled(_ token: RequestToken, room: RoomName, after place: SchedulePlace, limit: Int) {
+        guard acceptsOperations else { return context.emit(.channels(token, .failure(.operationsUnsupported))) }
+        channels(token, query: .scheduled(room.compacted(), after: place, limit: min(limit, SchedulePage.limitMax)))
+    }
+
+    // MARK: Keyed rooms
+
+    /// Sets or removes a key of a room's table. Answered by `.published`.
+    package func change(_ token: RequestToken, _ command: PublishCommand) {
+        if let error = tableRefusal(command.room) { return context.emit(.published(token, .failure(error))) }
+        var command = command
+        command.author = context.supported(command.author)
+        send(command.encoded(), to: command.room, token)
+    }
+
+    /// Requests a page of a room's table. Answered by `.channels`.
+    package func table(_ token: RequestToken, query: TableQuery) {
+        if let error = tableRefusal(query.room) { return context.emit(.channels(token, .failure(error))) }
+        guard query.limit > 1 else { return channels(token, query: .table(query)) }
+        pages.start(query, for: token)
+    }
+
+    private func tableRefusal(_ room: RoomName) -> RequestError? {
+        acceptsOperations ? stores(room) ? nil : .notStored : .operationsUnsupported
+    }
+
+    // MARK: Presence
+
+    /// Makes a session a member of a room for as long as it stays subscribed. If it `watches`, it is among the
+    /// recipients of `.presenceChanged`.
+    package func enter(_ session: SessionID, room: RoomName, as member: PresenceMember, watches: Bool) {
+        presence.enter(session, room: room, as: member, watches: watches)
+    }
+
+    /// Sets a member's own presence data. Returns false if the session is not a member of the room.
+    package func describe(_ session: SessionID, room: RoomName, by data: ArraySlice<UInt8>) -> Bool {
+        presence.setData(data, of: session, in: room)
+    }
+
+    /// Requests all members of a room and then their changes. Both arrive as `.roster` with the returned number.
+    package func followRoster(of room: RoomName) -> UInt64 { presence.followRoster(of: room) }
+    package func unfollowRoster(_ serial: UInt64) { presence.unfollowRoster(serial) }
+
+    /// Answered by `.presenceAnswered`. The answer reflects all earlier changes to this hub's members.
+    package func presence(_ token: RequestToken, query: PresenceQuery) { presence.query(query, for: token) }
+
+    // MARK: Pub/Sub
+
+    /// Answered by `.patternSubscribed` once every reachable owner sends the matching messages to this hub. Returns
+    /// false at the limit on distinct patterns, which exists because each message is matched against all of them.
+    package func subscribePattern(_ token: RequestToken, pattern: Glob) -> Bool {
+        patterns.subscribe(token, to: pattern)
+    }
+
+    /// Removes one subscription to the pattern.
+    package func unsubscribePattern(_ pattern: Glob) { patterns.unsubscribe(from: pattern) }
+
+    /// Sends the changed patterns to every owner. This happens at most once per turn, however many changes there were.
+    package func tellPatterns() { patterns.flush() }
+
+    /// Answered by `.channels`.
+    package func channels(_ token: RequestToken, query: ChannelQuery) { channelQueries.start(query, for: token) }
+
+    // MARK: Takeover
+
+    /// A hub starts with `.cluster`. To start with another route, set it before opening the first session.
+    package func follow(_ route: RoomRoute) { router.switchRoute(to: route) }
+
+    /// Returns what has to go to Redis or to the takeover, or nil if there is nothing.
+    package func takeDetourWork() -> DetourWork? { router.takeWork() }
+
+    /// Like `receive`, for a message from Redis during a takeover.
+    package func receiveFromRedis(_ message: HubMessage) {
+        switch message {
+        case .registered(let room, _, _, _), .publications(let room, _, _), .resumed(let room, _, _),
+            .roomReset(let room):
+            // A session must not see a stored message that reaches Redis after the final copy pass.
+            if router.route == .redis || !stores(room) { receive(message) }
+        default: receive(message)
+        }
+    }
+
+    /// Sends an encoded `RoomPart` to the cluster, whatever the route.
+    package func store(part: [UInt8], of room: RoomName, number: UInt64) {
+        router.store(part: part, of: room, number: number)
     }
 }

@@ -1,112 +1,122 @@
 import Primitives
 import Rooms
 
-/// The work of a hub whose rooms are in Redis, besides its `requests` to the relays.
-package struct DetourWork: Sendable {
-    package var requests: [RoomRequest] = []
-    /// The outcomes of `Hub.store`.
-    package var outcomes: [(number: UInt64, result: Result<PublishOutcome, RequestError>)] = []
-
-    package var isEmpty: Bool { requests.isEmpty && outcomes.isEmpty }
-}
-
-/// Changes who answers the hub, while its sessions stay in their rooms.
+/// Sends a hub's requests to the relays or, during a takeover from Redis, wherever its `TakeoverRoute` directs them.
 ///
-/// A stored room leaves Redis when the pause begins, and keeps its live position. When it is registered again, on
-/// either side, its sessions read what they have missed since (`rejoin`).
-extension Hub {
-    /// A hub begins with `.cluster`. Another route must be set before its first session.
-    package func follow(_ route: RoomRoute) {
-        guard route != detour?.route ?? .cluster else { return }
-        var changed = detour ?? TakeoverRoute(route: route)
+/// Sessions stay in their rooms when the route changes. A stored room is unregistered from Redis when the pause starts,
+/// and keeps its live position. Once it is registered again, on either side, its sessions read what they have missed
+/// (`RoomRegistrations.rejoin`).
+final class RequestRouter {
+    /// See `Hub.requests`.
+    var relayRequests: [(shard: Int, request: RoomRequest)] = []
+    /// Receives the error reply to a request that the takeover refuses. It may run during `send`.
+    var onRefusal: (HubMessage) -> Void = { _ in preconditionFailure("the hub has not set a handler") }
+
+    private let context: HubContext
+    private let registry: SessionRegistry
+    /// Nil unless the rooms are still in Redis, or may be.
+    private var takeover: TakeoverRoute?
+    private var work = DetourWork()
+
+    init(context: HubContext, registry: SessionRegistry) {
+        self.context = context
+        self.registry = registry
+    }
+
+    // MARK: Requests
+
+    func send(_ request: RoomRequest, to partition: PartitionID) {
+        guard takeover == nil else { return sendDuringTakeover(request, to: partition) }
+        sendToRelay(request, of: partition)
+    }
+
+    private func sendDuringTakeover(_ request: RoomRequest, to partition: PartitionID) {
+        if let step = takeover?.dispatch(request, to: partition, until: context.requestDeadline) { perform(step) }
+    }
+
+    private func sendToRelay(_ request: RoomRequest, of partition: PartitionID) {
+        relayRequests.append((context.settings.map.shard(of: partition), request))
+    }
+
+    /// The caller must already expect the reply, because a refusal arrives before this method returns.
+    func fetch(_ request: RoomRequest.Fetch) {
+        assert(request.token != 0, "a read needs a number for its reply")
+        send(.fetch(hub: context.settings.shard, request), to: request.partition)
+    }
+
+    /// Requests the messages of a room that has gained its first subscriber.
+    func register(_ room: HubRoomID) {
+        assert(registry[room].subscribers > 0, "only rooms with subscribers are registered")
+        updateRegistration(of: registry[room], isWanted: true)
+    }
+
+    func unregister(_ room: HubRoomID) { updateRegistration(of: registry[room], isWanted: false) }
+
+    private func updateRegistration(of room: SessionRegistry.Room, isWanted: Bool) {
+        let hub = context.settings.shard
+        if let steps = takeover?.updateRegistration(of: room, isWanted: isWanted, hub: hub) {
+            for step in steps { perform(step) }
+        } else if isWanted {
+            sendToRelay(.register(hub: hub, room.partition, room.name, count: room.reportedCount), of: room.partition)
+        } else {
+            sendToRelay(.unregister(hub: hub, room.partition, room.name, count: room.reportedCount), of: room.partition)
+        }
+    }
+
+    // MARK: Takeover
+
+    var route: RoomRoute { takeover?.route ?? .cluster }
+
+    /// Moves all registrations to the new route, and sends the requests that were waiting for it.
+    func switchRoute(to route: RoomRoute) {
+        guard route != self.route else { return }
+        var changed = takeover ?? TakeoverRoute(route: route)
         changed.route = route
         var steps: [TakeoverRoute.Step] = []
-        for room in table.roomSlots where table[room].subscribers > 0 {
-            if table[room].isStored { table[room].isLive = false }
-            steps += changed.place(table[room], isWanted: true, hub: settings.shard)
+        for room in registry.roomSlots where registry[room].subscribers > 0 {
+            if registry[room].isStored { registry[room].isLive = false }
+            steps += changed.updateRegistration(of: registry[room], isWanted: true, hub: context.settings.shard)
         }
-        steps += changed.release(settings.map)
-        detour = route == .cluster ? nil : changed
-        for step in steps { carryOut(step) }
+        steps += changed.release(context.settings.map)
+        precondition(route != .cluster || !changed.holdsRequests, "requests would be lost with the takeover's state")
+        takeover = route == .cluster ? nil : changed
+        for step in steps { perform(step) }
     }
 
-    /// Returns what has to go to Redis, or to the takeover. Nil if there is nothing.
-    package func takeDetourWork() -> DetourWork? {
-        guard !detourWork.isEmpty else { return nil }
-        defer { detourWork = DetourWork() }
-        return detourWork
-    }
-
-    /// Takes a message from Redis. Call it where `receive` would be called.
-    package func receiveFromRedis(_ message: HubMessage) {
-        let name: RoomName
-        switch message {
-        case .registered(let room, _, _, _), .publications(let room, _, _), .resumed(let room, _, _),
-            .roomReset(let room):
-            name = room
-        default: return receive(message)
-        }
-        // A session must not see a message that reaches Redis after the last copy.
-        if detour?.route == .redis || !stores(name) { receive(message) }
+    /// Refuses the requests that the takeover has held for too long.
+    func expireHeldRequests() {
+        for step in takeover?.expire(at: context.now) ?? [] { perform(step) }
     }
 
     /// Sends an encoded `RoomPart` to the cluster, whatever the route.
-    package func store(part: [UInt8], of room: RoomName, number: UInt64) {
-        let partition = settings.map.partition(of: room)
+    func store(part: [UInt8], of room: RoomName, number: UInt64) {
+        let partition = context.partition(of: room)
         let request = RoomRequest.publish(
-            hub: settings.shard,
+            hub: context.settings.shard,
             RequestToken(session: .node, command: number),
             partition,
             command: part[...],
-            deadline: now + settings.requestTimeout,
+            deadline: context.requestDeadline,
             isCounted: false
         )
-        carryOut(.toRelay(request, partition))
+        sendToRelay(request, of: partition)
     }
 
-    func sort(_ request: RoomRequest, _ partition: PartitionID) {
-        if let step = detour?.sort(request, partition, until: now + settings.requestTimeout) { carryOut(step) }
+    func partStored(number: UInt64, result: Result<PublishOutcome, RequestError>) {
+        work.outcomes.append((number, result))
     }
 
-    /// Registers a room that has got its first subscriber, or ends the registration of one that has lost its last.
-    func place(_ room: HubRoomID, isWanted: Bool) {
-        let state = table[room]
-        if let steps = detour?.place(state, isWanted: isWanted, hub: settings.shard) {
-            for step in steps { carryOut(step) }
-        } else if isWanted {
-            ask(.register(hub: settings.shard, state.partition, state.name, count: state.told), state.partition)
-        } else {
-            ask(.unregister(hub: settings.shard, state.partition, state.name, count: state.told), state.partition)
-        }
+    func takeWork() -> DetourWork? {
+        guard !work.isEmpty else { return nil }
+        defer { work = DetourWork() }
+        return work
     }
 
-    func tickDetour() {
-        for step in detour?.expire(at: now) ?? [] { carryOut(step) }
-    }
-
-    private func carryOut(_ step: TakeoverRoute.Step) {
+    private func perform(_ step: TakeoverRoute.Step) {
         switch step {
-        case .toRelay(let request, let partition): requests.append((settings.map.shard(of: partition), request))
-        case .toRedis(let request): detourWork.requests.append(request)
-        case .answer(let message): receive(message)
+        case .toRelay(let request, let partition): sendToRelay(request, of: partition)
+        case .toRedis(let request): work.requests.append(request)
+        case .refuse(let message): onRefusal(message)
         }
-    }
-
-    /// A stored room whose sessions have positions is registered again, and has this head now. Returns false if they
-    /// cannot go on, and have been told to subscribe again.
-    func rejoin(_ room: HubRoomID, at head: RoomHead) -> Bool {
-        let state = table[room]
-        guard head.epoch == state.epoch, head.next >= state.next else {
-            reset(state.name)
-            return false
-        }
-        if head.next > state.next {
-            for slot in state.live {
-                guard let row = table.row(slot, room) else { continue }
-                table[slot, row].next = state.next
-                table.makeBehind(slot, row)
-            }
-        }
-        return true
     }
 }

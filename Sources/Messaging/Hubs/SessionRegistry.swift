@@ -4,15 +4,19 @@ import Rooms
 /// The sessions of a hub, the rooms that they are in, and their positions there.
 ///
 /// Sessions and rooms have slots, which are reused. The lists of a room, the subscriptions of a session and the
-/// counters must stay consistent, so only this type changes them.
-struct SessionTable {
+/// counters must stay consistent, so only this type changes them. A subscription is addressed by its session's slot and
+/// its *row*, an index that is valid until the session next leaves a room.
+final class SessionRegistry {
     private var sessions: [Session] = []
     private var freeSlots: [UInt32] = []
     private var rooms: [Room] = []
     private var freeRooms: [HubRoomID] = []
     private var ids: [RoomName: HubRoomID] = [:]
     /// Rooms that may have subscriptions which wait or are behind, so that a tick need not look at all rooms.
-    private var restless: [HubRoomID] = []
+    private var tickList: [HubRoomID] = []
+    /// Subscriptions that start in the next turn, because their rooms have a pending broadcast.
+    private var deferred: [PendingSubscribe] = []
+    private var turn: UInt64 = 1
     private(set) var openSessions = 0
     private var subscriptions: ShardCount
 
@@ -69,7 +73,7 @@ struct SessionTable {
             /// At its own position.
             case behind
         }
-        fileprivate(set) var room: HubRoomID
+        let room: HubRoomID
         fileprivate(set) var mode: Mode = .starting
         fileprivate var liveRow: Int32 = -1
         /// The next offset to deliver.
@@ -77,18 +81,20 @@ struct SessionTable {
         var isFetching = false
         /// The connection's queue is full. Nothing is read for the subscription until the connection is writable again.
         var isPaused = false
-        var ackWindow: UInt32?
+        let ackWindow: UInt32?
         var acknowledged: UInt64 = 0
         /// Messages up to this offset do not count against the window: they are acknowledged, or lost in a gap, which
         /// nobody acknowledges.
         var settled: UInt64 = 0
-        var consumer: NamedConsumer?
-        /// Tells the answers for a former subscription to the same room from those for this one.
-        var serial: UInt32
+        let consumer: NamedConsumer?
+        /// Distinguishes replies for this subscription from late ones for an earlier subscription to the same room.
+        let serial: UInt32
 
-        init(room: HubRoomID, serial: UInt32) {
+        init(room: HubRoomID, serial: UInt32, options: SubscribeOptions) {
             self.room = room
             self.serial = serial
+            ackWindow = options.ackWindow
+            consumer = NamedConsumer(options)
         }
 
         /// The number of messages that may be sent before the client has to acknowledge more.
@@ -108,25 +114,24 @@ struct SessionTable {
         var isLive = false
         var epoch: UInt64 = 0
         /// Former epochs whose positions are still valid up to their ends.
-        var former: [HubMessage.FormerEpoch] = []
+        var formerEpochs: [HubMessage.FormerEpoch] = []
         /// The live position: the offset of the next message. Rooms that are not stored have one as well, in case that
         /// changes.
         var next: UInt64 = 0
         fileprivate(set) var subscribers = 0
-        /// The number of subscribers that the relay was told. The registration itself counts the first one.
-        var told: Int32 = 1
-        var isUntold = false
+        /// The number of subscribers last reported to the relay. The registration itself counts the first one.
+        var reportedCount: Int32 = 1
+        var hasUnreportedCount = false
         /// The session slots at the live position.
         fileprivate(set) var live: [UInt32] = []
         /// The session slots with their own positions.
         fileprivate(set) var behind: [UInt32] = []
-        /// Subscriptions that begin when the room's live position is known.
-        var waiting: [Waiting] = []
-        /// The slot is in `restless`.
-        fileprivate var isRestless = false
-        /// The turn of the last `.broadcast`. The live list is read when the turn's directives are handled, so a
-        /// session must not join it while they contain an earlier message.
-        var broadcastIn: UInt64 = 0
+        /// Subscriptions that start when the room's live position is known.
+        fileprivate var waiting: [PendingSubscribe] = []
+        /// The slot is in `tickList`.
+        fileprivate var needsTick = false
+        /// The turn of the last `.broadcast`.
+        fileprivate var broadcastTurn: UInt64 = 0
 
         init(name: RoomName, policy: NamespacePolicy, partition: PartitionID) {
             self.name = name
@@ -135,16 +140,23 @@ struct SessionTable {
         }
 
         var isStored: Bool { policy.deliveryClass.isLogged }
+        /// The number of subscriptions that are past `.starting`.
+        var startedCount: Int { live.count + behind.count }
     }
 
-    struct Waiting {
-        var token: RequestToken
-        var options: SubscribeOptions
-    }
+    // MARK: Turns
+
+    func beginTurn() { turn += 1 }
+
+    func noteBroadcast(in room: HubRoomID) { rooms[Int(room)].broadcastTurn = turn }
+
+    /// True if this turn's directives contain a `.broadcast` for the room. The live list is only read when they are
+    /// handled, so a session that joined it now would receive a message from before its position.
+    func hasPendingBroadcast(in room: HubRoomID) -> Bool { rooms[Int(room)].broadcastTurn == turn }
 
     // MARK: Sessions
 
-    mutating func open(limit: Int) -> SessionID? {
+    func open(limit: Int) -> SessionID? {
         guard openSessions < limit else { return nil }
         let slot: UInt32
         if let free = freeSlots.popLast() {
@@ -159,8 +171,8 @@ struct SessionTable {
         return session(slot)
     }
 
-    /// Closes a session that is in no room any more.
-    mutating func close(_ session: SessionID) {
+    /// Closes a session that has left all its rooms.
+    func close(_ session: SessionID) {
         precondition(isOpen(session) && sessions[Int(session.slot)].subscriptions.isEmpty, "closed with subscriptions")
         sessions[Int(session.slot)].isOpen = false
         freeSlots.append(session.slot)
@@ -183,6 +195,20 @@ struct SessionTable {
     /// Returns the index of the session's subscription to the room.
     func row(_ slot: UInt32, _ room: HubRoomID) -> Int? { sessions[Int(slot)].row(room) }
 
+    /// Returns nil if the session is closed or has left the room.
+    func row(of session: SessionID, in room: HubRoomID) -> Int? { isOpen(session) ? row(session.slot, room) : nil }
+
+    /// Also returns nil if the subscription with this serial number has been replaced.
+    func row(of session: SessionID, in room: HubRoomID, serial: UInt32) -> Int? {
+        guard let row = row(of: session, in: room), self[session.slot, row].serial == serial else { return nil }
+        return row
+    }
+
+    func subscription(of session: SessionID, to name: RoomName) -> (room: HubRoomID, row: Int)? {
+        guard let room = ids[name], let row = row(of: session, in: room) else { return nil }
+        return (room, row)
+    }
+
     subscript(_ slot: UInt32, _ row: Int) -> Subscription {
         _read { yield sessions[Int(slot)][row] }
         _modify { yield &sessions[Int(slot)][row] }
@@ -201,14 +227,14 @@ struct SessionTable {
     }
 
     /// Adds a room for its first subscriber. The room is removed with its last one.
-    mutating func add(_ room: Room) -> HubRoomID {
-        precondition(ids[room.name] == nil, "a room is there once")
+    func add(_ room: Room) -> HubRoomID {
+        precondition(ids[room.name] == nil, "the room already has a slot")
         let id: HubRoomID
         if let free = freeRooms.popLast() {
             id = free
-            let isRestless = rooms[Int(free)].isRestless
+            let needsTick = rooms[Int(free)].needsTick
             rooms[Int(free)] = room
-            rooms[Int(free)].isRestless = isRestless
+            rooms[Int(free)].needsTick = needsTick
         } else {
             id = HubRoomID(rooms.count)
             rooms.append(room)
@@ -221,49 +247,73 @@ struct SessionTable {
     var roomSlots: Range<HubRoomID> { 0..<HubRoomID(rooms.count) }
 
     /// Returns the rooms with subscriptions that wait or are behind.
-    mutating func restlessRooms() -> [HubRoomID] {
-        for id in restless {
-            rooms[Int(id)].isRestless = !rooms[Int(id)].waiting.isEmpty || !rooms[Int(id)].behind.isEmpty
+    func roomsNeedingTick() -> [HubRoomID] {
+        for id in tickList {
+            rooms[Int(id)].needsTick = !rooms[Int(id)].waiting.isEmpty || !rooms[Int(id)].behind.isEmpty
         }
-        restless = restless.filter { rooms[Int($0)].isRestless }
-        return restless
+        tickList = tickList.filter { rooms[Int($0)].needsTick }
+        return tickList
     }
 
-    private mutating func noteRestless(_ room: HubRoomID) {
-        guard !rooms[Int(room)].isRestless else { return }
-        rooms[Int(room)].isRestless = true
-        restless.append(room)
+    private func scheduleTick(_ room: HubRoomID) {
+        guard !rooms[Int(room)].needsTick else { return }
+        rooms[Int(room)].needsTick = true
+        tickList.append(room)
+    }
+
+    // MARK: Pending subscriptions
+
+    /// Lets a subscription wait for the room's live position, or for the next tick.
+    func wait(_ request: PendingSubscribe) {
+        rooms[Int(request.room)].waiting.append(request)
+        scheduleTick(request.room)
+    }
+
+    func takeWaiting(in room: HubRoomID) -> [PendingSubscribe] {
+        defer { rooms[Int(room)].waiting = [] }
+        return rooms[Int(room)].waiting
+    }
+
+    var hasDeferred: Bool { !deferred.isEmpty }
+
+    func deferToNextTurn(_ request: PendingSubscribe) { deferred.append(request) }
+
+    func takeDeferred() -> [PendingSubscribe] {
+        defer { deferred = [] }
+        return deferred
+    }
+
+    private func dropPending(_ slot: UInt32, in room: HubRoomID) {
+        if !rooms[Int(room)].waiting.isEmpty { rooms[Int(room)].waiting.removeAll { $0.session.slot == slot } }
+        if !deferred.isEmpty { deferred.removeAll { $0.session.slot == slot && $0.room == room } }
     }
 
     // MARK: Subscriptions
 
-    /// Lets a subscription wait for the room's live position, or for the next tick.
-    mutating func wait(_ token: RequestToken, _ options: SubscribeOptions, in room: HubRoomID) {
-        rooms[Int(room)].waiting.append(Waiting(token: token, options: options))
-        noteRestless(room)
-    }
-
     /// Returns false if the node has `limit` subscriptions. Otherwise, `subscribe` must follow.
-    mutating func reserveSubscription(limit: Int) -> Bool { subscriptions.increment(upTo: limit) }
+    func reserveSubscription(limit: Int) -> Bool { subscriptions.increment(upTo: limit) }
 
-    mutating func subscribe(_ slot: UInt32, _ subscription: Subscription) {
-        precondition(row(slot, subscription.room) == nil, "a session is in a room once")
+    func subscribe(_ slot: UInt32, _ subscription: Subscription) {
+        precondition(row(slot, subscription.room) == nil, "the session is already subscribed")
         sessions[Int(slot)].add(subscription)
         rooms[Int(subscription.room)].subscribers += 1
     }
 
     /// Replaces a subscription with another one to the same room.
-    mutating func replace(_ slot: UInt32, _ row: Int, by subscription: Subscription) {
-        precondition(sessions[Int(slot)][row].room == subscription.room, "another room")
+    func replace(_ slot: UInt32, _ row: Int, by subscription: Subscription) {
+        precondition(sessions[Int(slot)][row].room == subscription.room, "the replacement is for another room")
+        dropPending(slot, in: subscription.room)
         detach(slot, row)
         sessions[Int(slot)][row] = subscription
     }
 
     /// Returns true if this was the room's last subscription. The room's slot is then free.
-    mutating func unsubscribe(_ slot: UInt32, _ row: Int) -> Bool {
+    func unsubscribe(_ slot: UInt32, _ row: Int) -> Bool {
         detach(slot, row)
         let room = sessions[Int(slot)].remove(at: row).room
+        dropPending(slot, in: room)
         rooms[Int(room)].subscribers -= 1
+        precondition(rooms[Int(room)].startedCount <= rooms[Int(room)].subscribers, "a room lists a former subscriber")
         subscriptions.decrement()
         guard rooms[Int(room)].subscribers == 0 else { return false }
         ids[rooms[Int(room)].name] = nil
@@ -271,7 +321,9 @@ struct SessionTable {
         return true
     }
 
-    mutating func makeLive(_ slot: UInt32, _ row: Int) {
+    func makeLive(_ slot: UInt32, _ row: Int) {
+        assert(!hasPendingBroadcast(in: self[slot, row].room), "the session would receive an earlier message")
+        assert(self[slot, row].ackWindow == nil, "broadcasts would bypass the acknowledgement window")
         detach(slot, row)
         let room = Int(sessions[Int(slot)][row].room)
         sessions[Int(slot)][row].mode = .live
@@ -279,16 +331,17 @@ struct SessionTable {
         rooms[room].live.append(slot)
     }
 
-    mutating func makeBehind(_ slot: UInt32, _ row: Int) {
+    func makeBehind(_ slot: UInt32, _ row: Int) {
         detach(slot, row)
         let room = Int(sessions[Int(slot)][row].room)
         sessions[Int(slot)][row].mode = .behind
         rooms[room].behind.append(slot)
-        noteRestless(HubRoomID(room))
+        assert(rooms[room].startedCount <= rooms[room].subscribers, "a subscription is in at most one list")
+        scheduleTick(HubRoomID(room))
     }
 
     /// Removes the subscription from the list that it is in.
-    private mutating func detach(_ slot: UInt32, _ row: Int) {
+    private func detach(_ slot: UInt32, _ row: Int) {
         let subscription = sessions[Int(slot)][row]
         let room = Int(subscription.room)
         switch subscription.mode {
@@ -299,7 +352,7 @@ struct SessionTable {
             let moved = rooms[room].live.removeLast()
             if moved != slot {
                 rooms[room].live[hole] = moved
-                guard let other = self.row(moved, subscription.room) else { preconditionFailure("live in no room") }
+                guard let other = self.row(moved, subscription.room) else { preconditionFailure("not subscribed") }
                 sessions[Int(moved)][other].liveRow = Int32(hole)
             }
         case .behind: rooms[room].behind.removeAll { $0 == slot }

@@ -1,80 +1,102 @@
 import Primitives
 import Rooms
 
-/// Who is in a room. The hub knows its own members, and the room's owner those of the whole cluster.
-extension Hub {
-    /// Makes a session a member of a room that it is subscribed to, until that subscription ends. If it `watches`, it
-    /// is named in `.presenceChanged`.
-    package func enter(_ session: SessionID, room name: RoomName, as member: PresenceMember, watches: Bool) {
-        guard table.isOpen(session), let room = table.room(named: name), table.row(session.slot, room) != nil else {
-            return
-        }
+/// A hub's side of presence. It knows the members on this shard; the room's owner knows those of the whole cluster.
+final class HubPresence {
+    private let context: HubContext
+    private let registry: SessionRegistry
+    private let router: RequestRouter
+    /// Only rooms with members have an entry.
+    private var members: [HubRoomID: PresentSessions] = [:]
+    /// The rooms whose full member lists the edge follows, by serial number.
+    private var followed: [UInt64: RoomName] = [:]
+
+    init(context: HubContext, registry: SessionRegistry, router: RequestRouter) {
+        self.context = context
+        self.registry = registry
+        self.router = router
+    }
+
+    // MARK: Members
+
+    func enter(_ session: SessionID, room name: RoomName, as member: PresenceMember, watches: Bool) {
+        guard let room = registry.subscription(of: session, to: name)?.room else { return }
         let wasWatched = isWatched(room)
-        let isNews = present[room, default: PresentSessions()].enter(session, as: member, watches: watches)
-        // The watch goes first, so that the session hears of its own arrival.
+        let hasChanged = members[room, default: PresentSessions()].enter(session, as: member, watches: watches)
+        // The watch goes first, so that the session receives its own join.
         if isWatched(room), !wasWatched {
-            let serial = nextToken()
-            present[room]?.serial = serial
-            tell(.watch(table[room].name, hub: settings.shard, serial: serial, since: member.since), room)
+            let serial = context.nextNumber()
+            members[room]?.serial = serial
+            send(.watch(registry[room].name, hub: shard, serial: serial, since: member.since), about: room)
         } else if wasWatched, !isWatched(room) {
             unwatch(room)
         }
-        if isNews { tell(.join(table[room].name, member), room) }
+        if hasChanged { send(.join(registry[room].name, member), about: room) }
     }
 
-    /// Sets what a member says of itself. Returns false if the session is not a member of the room.
-    package func describe(_ session: SessionID, room name: RoomName, by data: ArraySlice<UInt8>) -> Bool {
-        guard table.isOpen(session), let room = table.room(named: name),
-            let member = present[room]?.describe(session.slot, by: data)
+    /// Returns false if the session is not a member of the room.
+    func setData(_ data: ArraySlice<UInt8>, of session: SessionID, in name: RoomName) -> Bool {
+        guard registry.isOpen(session), let room = registry.room(named: name),
+            let member = members[room]?.setData(data, of: session.slot)
         else { return false }
-        tell(.join(table[room].name, member), room)
+        send(.join(registry[room].name, member), about: room)
         return true
     }
 
-    /// Asks for all members of a room and then for their changes. Both arrive as `.roster` with the returned number.
-    package func followRoster(of room: RoomName) -> UInt64 {
-        let (serial, name, partition) = (nextToken(), room.compacted(), settings.map.partition(of: room))
+    /// Call this just before the session's subscription to the room is removed.
+    func leave(_ slot: UInt32, room: HubRoomID) {
+        guard !members.isEmpty else { return }
+        let wasWatched = isWatched(room)
+        guard let member = members[room]?.remove(slot) else { return }
+        if wasWatched, !isWatched(room) { unwatch(room) }
+        if members[room]?.isEmpty == true { members[room] = nil }
+        assert(members[room] == nil || registry[room].subscribers > 1, "every member is a subscriber")
+        send(.leave(registry[room].name, id: member.id), about: room)
+    }
+
+    private func isWatched(_ room: HubRoomID) -> Bool { members[room]?.watchers.isEmpty == false }
+
+    private func unwatch(_ room: HubRoomID) {
+        send(.unwatch(registry[room].name, hub: shard, serial: members[room]?.serial ?? 0), about: room)
+    }
+
+    // MARK: Member lists
+
+    func followRoster(of room: RoomName) -> UInt64 {
+        let (serial, name) = (context.nextNumber(), room.compacted())
         followed[serial] = name
-        ask(.presence(partition, .follow(name, hub: settings.shard, serial: serial)), partition)
+        send(.follow(name, hub: shard, serial: serial), to: context.partition(of: name))
         return serial
     }
 
-    package func unfollowRoster(_ serial: UInt64) {
+    func unfollowRoster(_ serial: UInt64) {
         guard let name = followed.removeValue(forKey: serial) else { return }
-        let partition = settings.map.partition(of: name)
-        ask(.presence(partition, .unwatch(name, hub: settings.shard, serial: serial)), partition)
+        send(.unwatch(name, hub: shard, serial: serial), to: context.partition(of: name))
     }
 
-    /// The session's subscription to the room ends.
-    func depart(_ slot: UInt32, _ room: HubRoomID) {
-        let wasWatched = isWatched(room)
-        guard let member = present[room]?.remove(slot) else { return }
-        if wasWatched, !isWatched(room) { unwatch(room) }
-        if present[room]?.isEmpty == true { present[room] = nil }
-        tell(.leave(table[room].name, id: member.id), room)
+    func query(_ query: PresenceQuery, for token: RequestToken) {
+        send(.ask(query, hub: shard, token), to: context.partition(of: query.room))
     }
 
-    /// Answered by `.presenceAnswered`. The answer includes what this hub has told about its members before.
-    package func presence(_ token: RequestToken, query: PresenceQuery) {
-        let partition = settings.map.partition(of: query.room)
-        ask(.presence(partition, .ask(query, hub: settings.shard, token)), partition)
+    // MARK: Relays
+
+    func receive(roster: [PresenceMember], serial: UInt64) {
+        if followed[serial] != nil { context.emit(.roster(serial, roster.map { .joined($0) })) }
     }
 
-    func presenceChanged(_ name: RoomName, serial: UInt64, _ events: [PresenceEvent]) {
-        guard followed[serial] == nil else { return directives.append(.roster(serial, events)) }
-        guard let room = table.room(named: name), let sessions = present[room], sessions.serial == serial,
+    func receive(_ events: [PresenceEvent], in name: RoomName, serial: UInt64) {
+        guard followed[serial] == nil else { return context.emit(.roster(serial, events)) }
+        guard let room = registry.room(named: name), let sessions = members[room], sessions.serial == serial,
             !sessions.watchers.isEmpty
         else { return }
-        directives.append(.presenceChanged(name, events, for: sessions.watchers))
+        context.emit(.presenceChanged(name, events, for: sessions.watchers))
     }
 
-    private func isWatched(_ room: HubRoomID) -> Bool { present[room]?.watchers.isEmpty == false }
+    private var shard: Int { context.settings.shard }
 
-    private func unwatch(_ room: HubRoomID) {
-        tell(.unwatch(table[room].name, hub: settings.shard, serial: present[room]?.serial ?? 0), room)
-    }
+    private func send(_ request: PresenceRequest, about room: HubRoomID) { send(request, to: registry[room].partition) }
 
-    private func tell(_ request: PresenceRequest, _ room: HubRoomID) {
-        ask(.presence(table[room].partition, request), table[room].partition)
+    private func send(_ request: PresenceRequest, to partition: PartitionID) {
+        router.send(.presence(partition, request), to: partition)
     }
 }

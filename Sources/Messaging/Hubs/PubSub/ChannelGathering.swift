@@ -13,7 +13,7 @@ struct ChannelGathering {
     private var counts: [UInt64] = []
     /// The reply to a query about a single room.
     private var page: ChannelReply?
-    private var left: Int
+    private var outstanding: Int
 
     init(_ token: RequestToken, _ query: ChannelQuery, _ map: PartitionMap) {
         self.token = token
@@ -31,12 +31,12 @@ struct ChannelGathering {
             for room in rooms { rows[map.partition(of: room), default: []].append(room) }
             parts = rows.keys.sorted().map { ($0, .counts(rows[$0] ?? [])) }
         }
-        left = parts.count
+        outstanding = parts.count
     }
 
     /// The complete answer, or nil while replies are missing.
     var answer: ChannelReply? {
-        guard left == 0 else { return nil }
+        guard outstanding == 0 else { return nil }
         return switch query {
         case .names: .names(names)
         case .counts: .counts(counts)
@@ -45,8 +45,8 @@ struct ChannelGathering {
         }
     }
 
-    mutating func take(_ reply: ChannelReply, of partition: PartitionID) {
-        left -= 1
+    mutating func merge(_ reply: ChannelReply, from partition: PartitionID) {
+        outstanding -= 1
         switch (reply, query) {
         case (.names(let names), _): self.names += names
         case (.patterns(let globs), _): self.globs += globs

@@ -2,16 +2,8 @@ import PeerProtocol
 import Primitives
 
 /// The patterns that a hub's sessions subscribe to, and the requests that wait until all owners know them.
-struct PatternSubscriptions {
-    typealias Request = (token: RequestToken, pattern: Glob)
-
-    private var counts: [Glob: UInt32] = [:]
-    /// The patterns whose numbers of subscribers have changed since the owners were last told, in order.
-    private var untold: [Glob] = []
-    private var untoldSet: Set<Glob> = []
-    /// Requests since the owners were last told.
-    private var requests: [Request] = []
-    private var batches: [UInt64: Batch] = [:]
+final class PatternSubscriptions {
+    private typealias Request = (token: RequestToken, pattern: Glob)
 
     /// Requests that were sent to all owners together.
     private struct Batch {
@@ -21,61 +13,76 @@ struct PatternSubscriptions {
         var deadline: Instant
     }
 
-    /// Returns false if the limit of different patterns is reached.
-    mutating func subscribe(_ request: Request, limit: Int) -> Bool {
-        guard counts.count < limit || counts[request.pattern] != nil else { return false }
-        counts[request.pattern, default: 0] += 1
-        requests.append(request)
-        noteUntold(request.pattern)
+    private let context: HubContext
+    private let router: RequestRouter
+    private var counts: [Glob: UInt32] = [:]
+    /// The patterns whose subscriber counts have changed since the last `flush`, in order.
+    private var changed: [Glob] = []
+    private var changedSet: Set<Glob> = []
+    /// The requests since the last `flush`.
+    private var requests: [Request] = []
+    private var batches: [UInt64: Batch] = [:]
+
+    init(context: HubContext, router: RequestRouter) {
+        self.context = context
+        self.router = router
+    }
+
+    /// Returns false if the limit on distinct patterns is reached.
+    func subscribe(_ token: RequestToken, to pattern: Glob) -> Bool {
+        guard counts.count < context.settings.maxPatterns || counts[pattern] != nil else { return false }
+        counts[pattern, default: 0] += 1
+        requests.append((token, pattern))
+        markChanged(pattern)
         return true
     }
 
-    mutating func unsubscribe(_ pattern: Glob) {
+    func unsubscribe(from pattern: Glob) {
         guard let count = counts[pattern] else { return }
         counts[pattern] = count > 1 ? count - 1 : nil
-        noteUntold(pattern)
+        markChanged(pattern)
     }
 
-    private mutating func noteUntold(_ pattern: Glob) {
-        if untoldSet.insert(pattern).inserted { untold.append(pattern) }
+    private func markChanged(_ pattern: Glob) {
+        if changedSet.insert(pattern).inserted { changed.append(pattern) }
+        assert(changed.count == changedSet.count, "each changed pattern is listed once")
     }
 
-    var isUntold: Bool { !untold.isEmpty }
-
-    /// Returns the new numbers of subscribers, to be sent to the owners of all partitions; 0: the pattern is gone. Each
-    /// owner answers once, with `token`.
-    mutating func tell(_ token: UInt64, partitions: Int, deadline: Instant) -> [PatternCount] {
-        defer {
-            untold.removeAll(keepingCapacity: untold.count <= 64)
-            untoldSet.removeAll(keepingCapacity: untold.count <= 64)
-        }
+    /// Sends the changed counts to the owners of all partitions. A count of 0 removes the pattern.
+    func flush() {
+        guard !changed.isEmpty else { return assert(requests.isEmpty, "every request changes a count") }
+        let number = context.nextNumber()
+        let partitions = context.settings.map.partitions
         if !requests.isEmpty {
-            batches[token] = Batch(requests: requests, partitions: partitions, deadline: deadline)
+            batches[number] = Batch(requests: requests, partitions: partitions, deadline: context.requestDeadline)
             requests.removeAll()
         }
-        return untold.map { PatternCount(pattern: $0, count: counts[$0] ?? 0) }
-    }
-
-    /// A partition's owner has noted the patterns. Returns the subscriptions that can begin.
-    mutating func confirm(_ token: UInt64) -> [Request] {
-        guard let left = batches[token]?.partitions else { return [] }
-        guard left == 1 else {
-            batches[token]?.partitions = left - 1
-            return []
+        let updates = changed.map { PatternCount(pattern: $0, count: counts[$0] ?? 0) }
+        changed.removeAll(keepingCapacity: updates.count <= 64)
+        changedSet.removeAll(keepingCapacity: updates.count <= 64)
+        for index in 0..<partitions {
+            let partition = PartitionID(UInt32(index))
+            router.send(.patterns(hub: context.settings.shard, partition, updates, token: number), to: partition)
         }
-        return batches.removeValue(forKey: token)?.requests ?? []
     }
 
-    /// Returns the subscriptions that have waited too long. One unreachable owner must not prevent delivery from the
+    /// One partition's owner has recorded the patterns. Each owner confirms a batch once.
+    func confirm(_ number: UInt64) {
+        guard let remaining = batches[number]?.partitions else { return }
+        if remaining == 1 { finish(number) } else { batches[number]?.partitions = remaining - 1 }
+    }
+
+    /// Starts the subscriptions that have waited too long. One unreachable owner must not prevent delivery from the
     /// others.
-    mutating func takeOverdue(at now: Instant) -> [Request] {
-        guard !batches.isEmpty else { return [] }
-        var taken: [Request] = []
-        for token in batches.keys.sorted() {
-            guard let batch = batches[token], batch.deadline <= now else { continue }
-            taken += batch.requests
-            batches[token] = nil
+    func finishOverdue() {
+        guard !batches.isEmpty else { return }
+        for number in batches.keys.sorted() {
+            if let deadline = batches[number]?.deadline, deadline <= context.now { finish(number) }
         }
-        return taken
+    }
+
+    private func finish(_ number: UInt64) {
+        guard let batch = batches.removeValue(forKey: number) else { preconditionFailure("a batch finished twice") }
+        for (token, pattern) in batch.requests { context.emit(.patternSubscribed(token, pattern)) }
     }
 }

@@ -1,102 +1,67 @@
-import PeerProtocol
 import Primitives
 import Rooms
 
-/// Subscriber counts and patterns for Redis clients. The rooms' owners keep the totals.
-extension Hub {
-    // MARK: Counts
+/// Reports how many subscribers each room has on this shard. The rooms' owners keep the totals, which Redis clients see
+/// in the replies to `PUBLISH` and `PUBSUB NUMSUB`.
+final class SubscriberCounts {
+    /// A subscription that starts once the owner has counted it.
+    typealias Waiter = (token: RequestToken, room: RoomName, options: SubscribeOptions)
 
-    /// Makes the owner count a subscription before the subscription begins.
-    func count(_ room: HubRoomID, for request: RequestToken, _ options: SubscribeOptions) {
-        let token = nextToken()
-        counting[token] = (request, table[room].name, options)
-        tell(room, token: token)
+    private let context: HubContext
+    private let registry: SessionRegistry
+    private let router: RequestRouter
+    /// Rooms whose number of subscribers has changed since it was last reported.
+    private var changed: [HubRoomID] = []
+    private var waiters: [UInt64: Waiter] = [:]
+
+    init(context: HubContext, registry: SessionRegistry, router: RequestRouter) {
+        self.context = context
+        self.registry = registry
+        self.router = router
     }
 
-    /// Reports the number of the room's subscribers here, if it has changed or a request waits for the answer.
-    private func tell(_ room: HubRoomID, token: UInt64) {
-        let state = table[room]
-        let delta = Int32(clamping: state.subscribers) - state.told
-        guard delta != 0 || token != 0 else { return }
-        table[room].told += delta
-        ask(
-            .subscriberCount(hub: settings.shard, state.partition, state.name, delta: delta, token: token),
-            state.partition
-        )
+    /// Reports the room's count immediately. The subscription waits for the owner's confirmation.
+    func report(_ room: HubRoomID, for token: RequestToken, options: SubscribeOptions) {
+        let number = context.nextNumber()
+        waiters[number] = (token, registry[room].name, options)
+        report(room, number: number)
     }
 
-    /// Reports changed counts that no request waits for. Called on every tick.
-    func tellCounts() {
-        guard !untold.isEmpty else { return }
-        let rooms = untold
-        untold.removeAll(keepingCapacity: true)
+    /// Returns the subscription that was waiting for this confirmation, if any.
+    func confirm(_ number: UInt64) -> Waiter? {
+        var waiter = waiters.removeValue(forKey: number)
+        waiter?.options.isCounted = false
+        return waiter
+    }
+
+    /// The room's count will be reported with the next `flush`.
+    func markChanged(_ room: HubRoomID) {
+        guard !registry[room].hasUnreportedCount else { return }
+        registry[room].hasUnreportedCount = true
+        changed.append(room)
+    }
+
+    /// Reports the changes that no request is waiting for. Called on every tick.
+    func flush() {
+        guard !changed.isEmpty else { return }
+        let rooms = changed
+        changed.removeAll(keepingCapacity: true)
         for room in rooms {
-            table[room].isUntold = false
-            if table[room].subscribers > 0 { tell(room, token: 0) }
+            registry[room].hasUnreportedCount = false
+            if registry[room].subscribers > 0 { report(room, number: 0) }
         }
     }
 
-    func noteUntold(_ room: HubRoomID) {
-        guard !table[room].isUntold else { return }
-        table[room].isUntold = true
-        untold.append(room)
-    }
-
-    func counted(_ token: UInt64) {
-        guard var begun = counting.removeValue(forKey: token) else {
-            for (token, pattern) in patterns.confirm(token) { directives.append(.patternSubscribed(token, pattern)) }
-            return
-        }
-        begun.options.isCounted = false
-        if let room = table.room(named: begun.room) { begin(begun.token, room, begun.options) }
-    }
-
-    // MARK: Patterns
-
-    /// Subscribes to a pattern. The answer `.patternSubscribed` comes once every reachable owner sends the matching
-    /// messages to this hub. Returns false if the hub has reached its limit of different patterns, since each message
-    /// is matched against all of them.
-    package func subscribePattern(_ token: RequestToken, pattern: Glob) -> Bool {
-        patterns.subscribe((token, pattern), limit: settings.maxPatterns)
-    }
-
-    /// Removes one subscription to the pattern.
-    package func unsubscribePattern(_ pattern: Glob) { patterns.unsubscribe(pattern) }
-
-    /// Sends the changed patterns to every owner. This happens at most once per turn, however many changes there were.
-    package func tellPatterns() {
-        guard patterns.isUntold else { return }
-        let token = nextToken()
-        let partitions = settings.map.partitions
-        let counts = patterns.tell(token, partitions: partitions, deadline: now + settings.requestTimeout)
-        for number in 0..<partitions {
-            let partition = PartitionID(UInt32(number))
-            ask(.patterns(hub: settings.shard, partition, counts, token: token), partition)
-        }
-    }
-
-    // MARK: Queries
-
-    /// Answered by `.channels`.
-    package func channels(_ token: RequestToken, query: ChannelQuery) {
-        let gathering = ChannelGathering(token, query, settings.map)
-        if let answer = gathering.answer { return directives.append(.channels(token, .success(answer))) }
-        let number = nextToken()
-        channelQueries[number] = gathering
-        for (partition, part) in gathering.parts {
-            ask(.channelQuery(hub: settings.shard, token: number, partition, part), partition)
-        }
-    }
-
-    func gather(_ number: UInt64, _ partition: PartitionID, _ result: Result<ChannelReply, RequestError>) {
-        guard let token = channelQueries[number]?.token else { return }
-        switch result {
-        case .success(let reply):
-            channelQueries[number]?.take(reply, of: partition)
-            guard let answer = channelQueries[number]?.answer else { return }
-            directives.append(.channels(token, .success(answer)))
-        case .failure(let error): directives.append(.channels(token, .failure(error)))
-        }
-        channelQueries[number] = nil
+    /// - Parameter number: identifies the confirmation, or 0 if none is needed.
+    private func report(_ room: HubRoomID, number: UInt64) {
+        let state = registry[room]
+        assert(state.subscribers > 0, "the last subscriber is subtracted by unregistering the room")
+        let delta = Int32(clamping: state.subscribers) - state.reportedCount
+        guard delta != 0 || number != 0 else { return }
+        registry[room].reportedCount += delta
+        router.send(
+            .subscriberCount(hub: context.settings.shard, state.partition, state.name, delta: delta, token: number),
+            to: state.partition
+        )
     }
 }

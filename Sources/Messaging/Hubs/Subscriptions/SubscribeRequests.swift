@@ -1,306 +1,181 @@
-import PeerProtocol
 import Primitives
 import Rooms
 
-/// Subscribing to rooms and leaving them.
-extension Hub {
-    package func subscribe(_ token: RequestToken, room name: RoomName, options: SubscribeOptions) {
+/// A subscribe request that was accepted but has no reply yet.
+struct PendingSubscribe {
+    let token: RequestToken
+    let room: HubRoomID
+    var options: SubscribeOptions
+
+    var session: SessionID { token.session }
+}
+
+/// Checks subscribe requests against the limits, and holds each one until it can start. It may have to wait for the
+/// room's live position, for the owner to count it, or for the next turn. In a stored room, `StartPositions` then takes
+/// over.
+final class SubscribeRequests {
+    /// A subscription that the server has cancelled, and that its client is about to renew.
+    private struct Renewal: Hashable {
+        var session: SessionID
+        var room: RoomName
+    }
+
+    private let context: HubContext
+    private let registry: SessionRegistry
+    private let router: RequestRouter
+    private let counts: SubscriberCounts
+    private let starts: StartPositions
+    private let departures: Departures
+    /// Where subscriptions continue when clients renew them after their room has become stored.
+    private var renewals: [Renewal: Position] = [:]
+    private var renewalDeadline = Instant.zero
+
+    init(
+        context: HubContext,
+        registry: SessionRegistry,
+        router: RequestRouter,
+        counts: SubscriberCounts,
+        starts: StartPositions,
+        departures: Departures
+    ) {
+        self.context = context
+        self.registry = registry
+        self.router = router
+        self.counts = counts
+        self.starts = starts
+        self.departures = departures
+    }
+
+    // MARK: Admission
+
+    func subscribe(_ token: RequestToken, to name: RoomName, options: SubscribeOptions) {
         let session = token.session
-        guard table.isOpen(session) else { return }
-        func fail(_ error: RequestError) { directives.append(.subscribed(token, name, .failure(error))) }
-        if let known = table.room(named: name), table.row(session.slot, known) != nil {
-            return options.takesOver ? takeOver(token, known, options) : fail(.alreadySubscribed)
+        guard registry.isOpen(session) else { return }
+        func fail(_ error: RequestError) { context.emit(.subscribed(token, name, .failure(error))) }
+        if let (room, row) = registry.subscription(of: session, to: name) {
+            guard options.takesOver else { return fail(.alreadySubscribed) }
+            return replace(row: row, with: PendingSubscribe(token: token, room: room, options: options))
         }
-        // The shim has a limit of its own for Redis clients.
-        guard options.isCounted || table.subscriptionCount(of: session.slot) < settings.subscriptionsPerSession else {
-            return fail(.tooManySubscriptions)
+        // The RESP server has its own limit for Redis clients.
+        let isWithinLimit = registry.subscriptionCount(of: session.slot) < context.settings.subscriptionsPerSession
+        guard options.isCounted || isWithinLimit else { return fail(.tooManySubscriptions) }
+        // Reaching the node's limit is not this client's fault, and the condition is temporary.
+        guard registry.reserveSubscription(limit: context.settings.maxSubscriptions) else { return fail(.busy) }
+        let known = registry.room(named: name)
+        var request = PendingSubscribe(token: token, room: known ?? addRoom(name), options: options)
+        if let last = takeRenewal(of: session, in: name) { request.options.renewed = last }
+        registry.subscribe(session.slot, makeSubscription(for: request))
+        if known == nil {
+            router.register(request.room)
+        } else if !options.isCounted {
+            counts.markChanged(request.room)
         }
-        // The limit of the whole node is not this client's fault, and the condition is temporary.
-        guard table.reserveSubscription(limit: settings.maxSubscriptions) else { return fail(.busy) }
-        var options = renewing(session, name, options)
-        options.takesOver = false
-        let room = makeRoom(name)
-        table.subscribe(session.slot, makeSubscription(room, options))
-        if !options.isCounted, table[room].subscribers > 1 { noteUntold(room) }
-        admit(token, room, options)
+        admit(request)
     }
 
-    private func makeSubscription(_ room: HubRoomID, _ options: SubscribeOptions) -> SessionTable.Subscription {
-        var subscription = SessionTable.Subscription(room: room, serial: UInt32(truncatingIfNeeded: nextToken()))
-        subscription.ackWindow = options.ackWindow
-        subscription.consumer = NamedConsumer(options)
-        return subscription
-    }
-
-    /// Begins the subscription once the room's live position is known, or fails it at the deadline.
-    private func admit(_ token: RequestToken, _ room: HubRoomID, _ options: SubscribeOptions) {
-        var options = options
-        switch options.timeout {
-        case .brief: options.deadline = now + settings.subscribeTimeout
-        case .usual: options.deadline = now + settings.requestTimeout
-        case .endless: options.deadline = .distantFuture
-        }
-        if table[room].isLive {
-            begin(token, room, options)
-        } else {
-            table.wait(token, options, in: room)
-        }
-    }
-
-    /// Replaces the session's subscription to the room without leaving the room. If the new one names no position, it
-    /// continues where the session is.
-    private func takeOver(_ token: RequestToken, _ room: HubRoomID, _ options: SubscribeOptions) {
-        let slot = token.session.slot
-        guard let row = table.row(slot, room) else { return }
-        let state = table[room]
-        let former = table[slot, row]
-        guard former.mode != .live || state.broadcastIn != turn else {
+    /// Replaces the session's subscription without leaving the room. If the new one specifies no position, it continues
+    /// where the old one was.
+    private func replace(row: Int, with request: PendingSubscribe) {
+        let former = registry[request.session.slot, row]
+        guard former.mode != .live || !registry.hasPendingBroadcast(in: request.room) else {
             // The session still has to get this turn's messages as a live subscriber.
-            beginLater.append((token, room, options))
-            return
+            return registry.deferToNextTurn(request)
         }
-        var options = options
-        options.takesOver = false
-        if state.isStored, former.mode != .starting, options.recover == nil, !options.fromBeginning {
-            let next = former.mode == .live ? state.next : former.next
-            options.recover = Position(epoch: state.epoch, offset: next - 1)
+        var request = request
+        let hasPosition = request.options.recover != nil || request.options.fromBeginning
+        if registry[request.room].isStored, former.mode != .starting, !hasPosition {
+            let next = former.mode == .live ? registry[request.room].next : former.next
+            request.options.recover = Position(epoch: registry[request.room].epoch, offset: next - 1)
         }
-        forgetWaiting(slot, room)
-        table.replace(slot, row, by: makeSubscription(room, options))
-        admit(token, room, options)
+        registry.replace(request.session.slot, row, by: makeSubscription(for: request))
+        admit(request)
     }
 
-    private func makeRoom(_ name: RoomName) -> HubRoomID {
-        if let known = table.room(named: name) { return known }
-        let owned = name.compacted()
-        let partition = settings.map.partition(of: owned)
-        let room = table.add(SessionTable.Room(name: owned, policy: policy(for: owned), partition: partition))
-        place(room, isWanted: true)
-        return room
+    private func addRoom(_ name: RoomName) -> HubRoomID {
+        let name = name.compacted()
+        let partition = context.partition(of: name)
+        return registry.add(SessionRegistry.Room(name: name, policy: context.policy(for: name), partition: partition))
     }
 
-    func register(_ name: RoomName, _ head: RoomHead, live: Bool, former: [HubMessage.FormerEpoch]) {
-        guard let room = table.room(named: name), !table[room].isLive else { return }
-        if table[room].isStored, head.next == 0 {
-            // The relay takes the room for one that is not stored. Either its class is about to change, or the relay's
-            // shard has not heard of a change yet.
-            table[room].policy = policy(for: name)
-            if table[room].isStored { return beginAnew(room) }
-        }
-        let hasPositions = table[room].isStored && !(table[room].live.isEmpty && table[room].behind.isEmpty)
-        if hasPositions, !rejoin(room, at: head) { return }
-        table[room].isLive = live
-        table[room].epoch = head.epoch
-        table[room].former = former
-        table[room].next = head.next
-        if hasPositions { resume(name, head.epoch, head.next) }
-        let waiting = table[room].waiting
-        table[room].waiting = []
-        for waiter in waiting { begin(waiter.token, room, waiter.options) }
+    private func makeSubscription(for request: PendingSubscribe) -> SessionRegistry.Subscription {
+        let serial = UInt32(truncatingIfNeeded: context.nextNumber())
+        return SessionRegistry.Subscription(room: request.room, serial: serial, options: request.options)
     }
 
-    /// The room's live position is known. Decides where the subscription starts.
-    func begin(_ token: RequestToken, _ room: HubRoomID, _ options: SubscribeOptions) {
-        guard table.isOpen(token.session), let row = table.row(token.session.slot, room) else { return }
-        if options.takesOver { return takeOver(token, room, options) }
-        let slot = token.session.slot
-        let state = table[room]
-        guard state.isLive else {
-            table.wait(token, options, in: room)
-            return
+    /// Sets the deadline of a request whose subscription is now in the registry.
+    private func admit(_ request: PendingSubscribe) {
+        var request = request
+        request.options.takesOver = false
+        switch request.options.timeout {
+        case .brief: request.options.deadline = context.now + context.settings.subscribeTimeout
+        case .usual: request.options.deadline = context.requestDeadline
+        case .endless: request.options.deadline = .distantFuture
         }
-        if options.isCounted, state.subscribers > 1 {
-            count(room, for: token, options)
-            return
-        }
-        guard state.broadcastIn != turn else {
-            beginLater.append((token, room, options))
-            return
-        }
-        let serial = table[slot, row].serial
-        guard state.isStored else {
-            guard options.ackWindow == nil else { return refuseSubscribe(token, room, .notStored) }
-            table.makeLive(slot, row)
-            let wasRecovering = options.recover != nil
-            confirm(
-                token,
-                SubscribeResult(room: room, isStored: false, epoch: 0, offset: 0, wasRecovering: wasRecovering)
-            )
-            return
-        }
-        if table[slot, row].consumer != nil {
-            fetch(
-                room,
-                from: 0,
-                limit: 0,
-                linearizable: true,
-                consumer: options.consumer,
-                author: options.author,
-                until: options.deadline,
-                .cursor(token, room, serial: serial, options)
-            )
-            return
-        }
-        start(token, room, options, cursor: nil)
+        start(request)
     }
 
-    func start(
-        _ token: RequestToken,
-        _ room: HubRoomID,
-        _ options: SubscribeOptions,
-        cursor: UInt64?,
-        ofFormerEpoch: Bool = false
-    ) {
-        guard table.isOpen(token.session), let row = table.row(token.session.slot, room) else { return }
-        let slot = token.session.slot
-        let state = table[room]
-        let serial = table[slot, row].serial
-        let head = state.next - 1
-        var start: Start
-        if let cursor {
-            // A cursor is stored with the messages, so all up to it have survived. Later ones may be lost.
-            start = Start(offset: cursor, wasRecovering: true, hasCursor: !ofFormerEpoch)
-            if ofFormerEpoch { start.gap = Gap(from: 0, to: 0, reason: .epoch) }
-        } else if let wanted = options.recover {
-            let hasMissedNothing = state.former.contains { $0.epoch == wanted.epoch && wanted.offset <= $0.end }
-            if wanted.epoch == 0 || wanted.epoch == state.epoch || hasMissedNothing {
-                start = Start(offset: wanted.boundedOffset, wasRecovering: true)
-            } else {
-                start = .anew
-            }
-        } else if options.fromBeginning {
-            start = Start(offset: 0, wasRecovering: false)
-        } else if let last = options.renewed {
-            let isSame = last.epoch == state.epoch || state.former.contains { $0.epoch == last.epoch }
-            // All messages of another history are newer.
-            start = Start(offset: isSame ? min(last.offset, head) : 0, wasRecovering: false)
-        } else {
-            start = Start(offset: head, wasRecovering: false)
+    // MARK: Starting
+
+    /// Starts the subscription, or queues it for whatever it still needs.
+    private func start(_ request: PendingSubscribe) {
+        let room = request.room
+        guard let row = registry.row(of: request.session, in: room) else { return }
+        if request.options.takesOver { return replace(row: row, with: request) }
+        guard registry[room].isLive else { return registry.wait(request) }
+        if request.options.isCounted, registry[room].subscribers > 1 {
+            return counts.report(room, for: request.token, options: request.options)
         }
-        // The position is ahead of what this node has seen, so a majority is asked first.
-        start.isConfirmed = start.offset > head && start.wasRecovering && cursor == nil
-        if !start.isConfirmed, start.offset == head, !start.isAnew {
-            finishStart(token, room, row, options, start, publications: [])
-        } else {
-            fetchStart(token, room, serial: serial, options, start)
-        }
+        guard !registry.hasPendingBroadcast(in: room) else { return registry.deferToNextTurn(request) }
+        if registry[room].isStored { return starts.find(for: request, row: row) }
+        guard request.options.ackWindow == nil else { return departures.refuse(request, with: .notStored) }
+        registry.makeLive(request.session.slot, row)
+        let wasRecovering = request.options.recover != nil
+        let result = SubscribeResult(room: room, isStored: false, epoch: 0, offset: 0, wasRecovering: wasRecovering)
+        context.emit(.subscribed(request.token, registry[room].name, .success(result)))
     }
 
-    /// Asks the room's owner for the messages after `start`.
-    func fetchStart(
-        _ token: RequestToken,
-        _ room: HubRoomID,
-        serial: UInt32,
-        _ options: SubscribeOptions,
-        _ start: Start
-    ) {
-        fetch(
-            room,
-            from: start.offset + 1,
-            limit: UInt32(settings.historyLimit),
-            linearizable: start.isConfirmed,
-            consumer: NamedConsumer(options)?.nameForReads ?? [],
-            until: options.deadline,
-            .subscribe(token, room, serial: serial, options, start: start)
-        )
+    func startDeferred() {
+        for request in registry.takeDeferred() { start(request) }
     }
 
-    /// Answers the subscribe. `publications` follow `start.offset`, and more may be read later.
-    func finishStart(
-        _ token: RequestToken,
-        _ room: HubRoomID,
-        _ row: Int,
-        _ options: SubscribeOptions,
-        _ start: Start,
-        publications: [Publication]
-    ) {
-        let slot = token.session.slot
-        guard start.hasCursor || table[slot, row].consumer == nil else {
-            let item = StoringCursor(
-                token: token,
-                room: room,
-                serial: table[slot, row].serial,
-                options: options,
-                start: start,
-                publications: publications
-            )
-            return store(item, row)
-        }
-        let window = table[slot, row].ackWindow
-        var publications = publications
-        if let window, publications.count > Int(window) { publications.removeLast(publications.count - Int(window)) }
-        var next = (publications.last?.offset ?? start.offset) + 1
-        let failedAttempts = table[slot, row].consumer?.details.failures.count(at: start.offset + 1) ?? 0
-        if failedAttempts >= options.maxAttempts {
-            table[slot, row].consumer?.exhaustedOffset = start.offset + 1
-            (publications, next) = ([], start.offset + 2)
-        }
-        table[slot, row].next = next
-        table[slot, row].settled = start.offset
-        table[slot, row].acknowledged = start.acknowledged
-        let state = table[room]
-        var result = SubscribeResult(
-            room: room,
-            isStored: true,
-            epoch: state.epoch,
-            offset: start.offset,
-            publications: publications,
-            wasRecovering: start.wasRecovering,
-            recovered: start.wasRecovering && start.gap == nil,
-            gap: start.gap
-        )
-        result.failedAttempts = failedAttempts
-        confirm(token, result)
-        if start.gap != nil { noteGap() }
-        if next == state.next, window == nil, state.broadcastIn != turn {
-            table.makeLive(slot, row)
-        } else {
-            table.makeBehind(slot, row)
-            advance(slot, row)
-        }
+    func startWaiting(in room: HubRoomID) {
+        for request in registry.takeWaiting(in: room) { start(request) }
     }
 
-    /// Stores a new consumer's position before its subscribe is answered. Otherwise, a consumer that leaves at once and
-    /// comes back would begin at the end again, and miss what was published in between.
-    func store(_ item: StoringCursor, _ row: Int) {
-        let subscription = table[item.token.session.slot, row]
-        remember(subscription, at: item.start.acknowledged, isUrgent: true)
-        fetch(
-            item.room,
-            from: 0,
-            limit: 0,
-            linearizable: true,
-            consumer: item.options.consumer,
-            author: item.options.author,
-            until: item.options.deadline,
-            .storing(item)
-        )
-    }
-
-    private func confirm(_ token: RequestToken, _ result: SubscribeResult) {
-        directives.append(.subscribed(token, table[result.room].name, .success(result)))
-    }
-
-    @discardableResult
-    package func unsubscribe(_ session: SessionID, room name: RoomName) -> Bool {
-        guard table.isOpen(session), let room = table.room(named: name), table.row(session.slot, room) != nil else {
-            return false
-        }
-        remove(session.slot, room)
+    /// Starts the subscription that the owner has counted. Returns false if none was waiting for this confirmation.
+    func startCounted(number: UInt64) -> Bool {
+        guard let (token, name, options) = counts.confirm(number) else { return false }
+        if let room = registry.room(named: name) { start(PendingSubscribe(token: token, room: room, options: options)) }
         return true
     }
 
-    func remove(_ slot: UInt32, _ room: HubRoomID) {
-        guard let row = table.row(slot, room) else { return }
-        forgetWaiting(slot, room)
-        if !present.isEmpty { depart(slot, room) }
-        guard table.unsubscribe(slot, row) else { return noteUntold(room) }
-        place(room, isWanted: false)
+    /// Fails the subscriptions that have waited too long for an owner, and retries the others.
+    func retryWaiting(in room: HubRoomID) {
+        for request in registry.takeWaiting(in: room) {
+            if request.options.deadline <= context.now {
+                starts.retryOrFail(request, with: .noQuorum)
+            } else if registry[room].isLive {
+                start(request)
+            } else {
+                registry.wait(request)
+            }
+        }
     }
 
-    /// Removes the session's subscription to the room from the lists of those that wait to begin.
-    private func forgetWaiting(_ slot: UInt32, _ room: HubRoomID) {
-        if !table[room].waiting.isEmpty { table[room].waiting.removeAll { $0.token.session.slot == slot } }
-        if !beginLater.isEmpty { beginLater.removeAll { $0.token.session.slot == slot && $0.room == room } }
+    // MARK: Renewals
+
+    /// Remembers the position of the room's live sessions, which are about to be told to resubscribe.
+    func expectRenewals(in room: SessionRegistry.Room, until deadline: Instant) {
+        let position = Position(epoch: room.epoch, offset: room.next - 1)
+        for slot in room.live { renewals[Renewal(session: registry.session(slot), room: room.name)] = position }
+        renewalDeadline = deadline
+    }
+
+    func expireRenewals() {
+        if !renewals.isEmpty, renewalDeadline <= context.now { renewals.removeAll() }
+    }
+
+    private func takeRenewal(of session: SessionID, in room: RoomName) -> Position? {
+        renewals.isEmpty ? nil : renewals.removeValue(forKey: Renewal(session: session, room: room.compacted()))
     }
 }

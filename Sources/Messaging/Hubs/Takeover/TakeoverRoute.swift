@@ -4,7 +4,7 @@ import Rooms
 
 /// Who answers a hub while a cluster takes over the rooms of Redis mode.
 package enum RoomRoute: Equatable, Sendable {
-    /// A node that joins does not know yet where the rooms are. Requests for stored rooms wait.
+    /// A joining node does not yet know where the rooms are. Requests for stored rooms wait.
     case undecided
     case redis
     /// The last messages are being copied. Requests for stored rooms wait; best-effort messages go through Redis.
@@ -12,16 +12,16 @@ package enum RoomRoute: Equatable, Sendable {
     case cluster
 }
 
-/// Sorts a hub's requests while its rooms are not in the cluster yet: to Redis, to the relays, or into a queue.
+/// Routes a hub's requests while its rooms are not in the cluster yet: to Redis, to the relays, or into a queue.
 ///
 /// Nodes do not change their route at the same instant. A best-effort room is therefore registered on both sides, and
-/// hears each message on the side that its publisher has chosen.
+/// receives each message on the side that its publisher has chosen.
 struct TakeoverRoute {
     /// What to do with a request.
     enum Step {
         case toRelay(RoomRequest, PartitionID)
         case toRedis(RoomRequest)
-        case answer(HubMessage)
+        case refuse(HubMessage)
     }
 
     private static let heldMax = 65_536
@@ -35,10 +35,12 @@ struct TakeoverRoute {
 
     init(route: RoomRoute) { self.route = route }
 
+    var holdsRequests: Bool { !held.isEmpty }
+
     /// Registers a room where the route wants it, and nowhere else. `isWanted` is false for one without subscribers.
-    mutating func place(_ room: SessionTable.Room, isWanted: Bool, hub: Int) -> [Step] {
-        let register = RoomRequest.register(hub: hub, room.partition, room.name, count: room.told)
-        let unregister = RoomRequest.unregister(hub: hub, room.partition, room.name, count: room.told)
+    mutating func updateRegistration(of room: SessionRegistry.Room, isWanted: Bool, hub: Int) -> [Step] {
+        let register = RoomRequest.register(hub: hub, room.partition, room.name, count: room.reportedCount)
+        let unregister = RoomRequest.unregister(hub: hub, room.partition, room.name, count: room.reportedCount)
         var steps: [Step] = []
         if isWanted, route == .cluster || !room.isStored {
             if atRelays.insert(room.name).inserted { steps.append(.toRelay(register, room.partition)) }
@@ -53,15 +55,15 @@ struct TakeoverRoute {
         return steps
     }
 
-    /// Sorts any request but a registration or its end. Returns nil if it waits.
-    mutating func sort(_ request: RoomRequest, _ partition: PartitionID, until deadline: Instant) -> Step? {
+    /// Decides where a request goes. Returns nil if it is held until the route changes.
+    mutating func dispatch(_ request: RoomRequest, to partition: PartitionID, until deadline: Instant) -> Step? {
         guard route != .cluster else { return .toRelay(request, partition) }
         switch request {
         case .announce: return route == .undecided ? .toRelay(request, partition) : .toRedis(request)
         case .announceCounted(_, let token, _, _, _), .publish(_, let token, _, _, _, true):
             // Redis counts nodes as subscribers, not clients.
             let reason = "it keeps the rooms until the takeover is finished, so publish over HTTP or WebSocket"
-            return .answer(.received(token, .failure(route == .undecided ? .noQuorum : .refusedByRedis(reason))))
+            return .refuse(.received(token, .failure(route == .undecided ? .noQuorum : .refusedByRedis(reason))))
         case .publish, .fetch:
             if route == .redis { return .toRedis(request) }
             guard held.count < TakeoverRoute.heldMax else { return TakeoverRoute.refusal(of: request, .busy) }
@@ -71,11 +73,12 @@ struct TakeoverRoute {
             if route == .redis { return .toRedis(request) }
             cursors.note(update)
             return nil
+        case .register, .unregister: preconditionFailure("registrations go through updateRegistration")
         default: return .toRelay(request, partition)
         }
     }
 
-    /// Sorts what has waited, after a change of the route.
+    /// Dispatches the held requests after the route has changed.
     mutating func release(_ map: PartitionMap) -> [Step] {
         guard route == .redis || route == .cluster else { return [] }
         let acknowledgements = cursors.take().map { update in
@@ -84,10 +87,10 @@ struct TakeoverRoute {
         }
         let waiting = acknowledgements + held
         held = []
-        return waiting.compactMap { sort($0.request, $0.partition, until: $0.deadline) }
+        return waiting.compactMap { dispatch($0.request, to: $0.partition, until: $0.deadline) }
     }
 
-    /// Refuses what has waited for too long.
+    /// Refuses the requests that have been held for too long.
     mutating func expire(at now: Instant) -> [Step] {
         var steps: [Step] = []
         while let first = held.first, first.deadline <= now {
@@ -99,8 +102,8 @@ struct TakeoverRoute {
 
     private static func refusal(of request: RoomRequest, _ error: RequestError) -> Step {
         switch request {
-        case .publish(_, let token, _, _, _, _): .answer(.published(token, .failure(error)))
-        case .fetch(_, let fetch): .answer(.fetched(token: fetch.token, fetch.room, .failure(error)))
+        case .publish(_, let token, _, _, _, _): .refuse(.published(token, .failure(error)))
+        case .fetch(_, let fetch): .refuse(.fetched(token: fetch.token, fetch.room, .failure(error)))
         default: preconditionFailure("only publishes and reads wait")
         }
     }

@@ -1,0 +1,55 @@
+import Primitives
+import Rooms
+
+/// Moves the acknowledgement windows of subscriptions, and sends the cursors of named consumers to the rooms' owners.
+final class ConsumerAcknowledgements {
+    private let context: HubContext
+    private let registry: SessionRegistry
+    private let router: RequestRouter
+    private let catchUp: CatchUpReads
+
+    init(context: HubContext, registry: SessionRegistry, router: RequestRouter, catchUp: CatchUpReads) {
+        self.context = context
+        self.registry = registry
+        self.router = router
+        self.catchUp = catchUp
+    }
+
+    /// Returns how many messages were acknowledged for the first time.
+    func acknowledge(_ position: Position, by session: SessionID, in name: RoomName) throws(RequestError) -> UInt64 {
+        guard let (room, row) = registry.subscription(of: session, to: name) else { throw .notSubscribed }
+        let subscription = registry[session.slot, row]
+        guard subscription.ackWindow != nil else { throw .notSubscribed }
+        guard position.epoch == registry[room].epoch, position.offset < subscription.next else { throw .badPosition }
+        guard position.offset > subscription.acknowledged else { return 0 }
+        registry[session.slot, row].acknowledged = position.offset
+        registry[session.slot, row].settled = max(subscription.settled, position.offset)
+        sendCursor(of: registry[session.slot, row])
+        catchUp.advance(session.slot, row: row)
+        return position.offset - min(position.offset, subscription.settled)
+    }
+
+    /// See `Hub.storeCursor`.
+    func record(_ failures: FailedAttempts, of session: SessionID, in room: HubRoomID) -> Bool {
+        guard context.tracksAuthorsAndAttempts, let row = registry.row(of: session, in: room),
+            registry[session.slot, row].mode != .starting, let consumer = registry[session.slot, row].consumer
+        else { return false }
+        consumer.details.failures = max(consumer.details.failures, failures)
+        sendCursor(of: registry[session.slot, row], isUrgent: true)
+        return true
+    }
+
+    /// Stores the position of the subscription's named consumer, if it has one.
+    ///
+    /// - Parameter offset: defaults to the last acknowledged one.
+    func sendCursor(of subscription: SessionRegistry.Subscription, at offset: UInt64? = nil, isUrgent: Bool = false) {
+        guard let consumer = subscription.consumer else { return }
+        assert(subscription.ackWindow != nil, "a named consumer has an acknowledgement window")
+        let room = registry[subscription.room]
+        let position = Position(epoch: room.epoch, offset: offset ?? subscription.acknowledged)
+        if consumer.details.failures.offset <= position.offset { consumer.details.failures = .zero }
+        let details = context.tracksAuthorsAndAttempts ? consumer.details : CursorDetails()
+        let update = CursorUpdate(room: room.name, consumer: consumer.name, position: position, details: details)
+        router.send(.acknowledge(room.partition, update, isUrgent: isUrgent), to: room.partition)
+    }
+}

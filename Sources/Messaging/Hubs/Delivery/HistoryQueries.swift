@@ -1,0 +1,87 @@
+import PeerProtocol
+import Primitives
+import Rooms
+
+/// Answers clients' requests for the history of a room. Owners only read forwards, so a query in reverse order first
+/// looks up the head of the room, and then reads the range that ends there.
+final class HistoryQueries {
+    private enum Step {
+        case forwards
+        /// Looks up the head of the room for a query in reverse order.
+        case head(limit: Int, before: UInt64?)
+        /// Reads the messages just before `end`.
+        case backwards(end: UInt64)
+    }
+
+    private let context: HubContext
+    private let router: RequestRouter
+    private var inFlight: [UInt64: (token: RequestToken, step: Step)] = [:]
+
+    init(context: HubContext, router: RequestRouter) {
+        self.context = context
+        self.router = router
+    }
+
+    func start(_ token: RequestToken, room: RoomName, since: Position?, limit: Int, reverse: Bool) {
+        guard context.policy(for: room).deliveryClass.isLogged else {
+            return context.emit(.history(token, room, .failure(.notStored)))
+        }
+        let limit = min(max(limit, 0), context.settings.historyLimit)
+        let partition = context.partition(of: room)
+        var request = RoomRequest.Fetch(partition: partition, room: room.compacted(), linearizable: true)
+        if limit > 0, !reverse {
+            request.from = (since?.boundedOffset ?? 0) + 1
+            request.epoch = since?.epoch ?? 0
+            request.limit = UInt32(limit)
+        }
+        send(request, for: token, step: limit > 0 && reverse ? .head(limit: limit, before: since?.offset) : .forwards)
+    }
+
+    /// Ignores a reply that is not for one of these queries.
+    func receive(_ result: Result<FetchReply, RequestError>, of room: RoomName, number: UInt64) {
+        guard let (token, step) = inFlight.removeValue(forKey: number) else { return }
+        switch result {
+        case .success(let reply): proceed(token, room: room, after: step, with: reply)
+        case .failure(let error): context.emit(.history(token, room, .failure(error)))
+        }
+    }
+
+    private func proceed(_ token: RequestToken, room: RoomName, after step: Step, with reply: FetchReply) {
+        func read(from: UInt64, before end: UInt64) {
+            let request = RoomRequest.Fetch(
+                partition: reply.partition,
+                room: room,
+                epoch: reply.head.epoch,
+                from: from,
+                limit: UInt32(end - from)
+            )
+            send(request, for: token, step: .backwards(end: end))
+        }
+        var publications = reply.publications
+        switch step {
+        case .forwards: break
+        case .head(let limit, let before):
+            let end = min(before ?? reply.head.next, reply.head.next)
+            let from = max(reply.head.first, end > UInt64(limit) ? end - UInt64(limit) : 1)
+            if from < end { return read(from: from, before: end) }
+        case .backwards(let end):
+            // If messages before `end` have expired, the reply contains later ones instead.
+            publications.removeAll { $0.offset >= end }
+            if let last = publications.last, last.offset + 1 < end {
+                // The reply was truncated at its size limit, and it starts with the oldest messages. For example, it
+                // may contain only the first 18 of 200 large messages. Then the last 18 are read instead.
+                return read(from: end - UInt64(publications.count), before: end)
+            }
+            publications.reverse()
+        }
+        let history = HistoryResult(epoch: reply.head.epoch, offset: reply.head.next - 1, publications: publications)
+        context.emit(.history(token, room, .success(history)))
+    }
+
+    private func send(_ request: RoomRequest.Fetch, for token: RequestToken, step: Step) {
+        var request = request
+        request.token = context.nextNumber()
+        inFlight[request.token] = (token, step)
+        router.fetch(request)
+    }
+}

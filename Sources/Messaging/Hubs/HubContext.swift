@@ -1,0 +1,44 @@
+import Primitives
+import Rooms
+
+/// What all parts of a hub share: its settings, its clock, and its output to the client connections.
+final class HubContext {
+    private(set) var settings: HubSettings
+    private(set) var now: Instant
+    /// See `Hub.directives`.
+    var directives: [EdgeDirective] = []
+    /// See `Hub.tracksAuthorsAndAttempts`.
+    var tracksAuthorsAndAttempts = false
+    private(set) var gapsAnnounced: UInt64 = 0
+    private var lastNumber: UInt64 = 0
+
+    init(settings: HubSettings, now: Instant) {
+        self.settings = settings
+        self.now = now
+    }
+
+    func advance(now: Instant) { self.now = max(self.now, now) }
+
+    /// The deadline of a request that starts now.
+    var requestDeadline: Instant { now + settings.requestTimeout }
+
+    func adopt(_ namespaces: NamespaceTable) { settings.namespaces = namespaces }
+    func policy(for room: RoomName) -> NamespacePolicy { settings.namespaces.policy(for: room) }
+    func partition(of room: RoomName) -> PartitionID { settings.map.partition(of: room) }
+
+    /// Returns the author, or `.unknown` if the rooms' owners cannot store authors yet.
+    func supported(_ author: Author) -> Author { tracksAuthorsAndAttempts ? author : .unknown }
+
+    /// Returns a number for matching a reply to its request. It is never 0, and it is unique across all parts of the
+    /// hub, so at most one of them recognizes the reply.
+    func nextNumber() -> UInt64 {
+        lastNumber += 1
+        return lastNumber
+    }
+
+    /// Inlined, because every message passes through here.
+    @inline(__always)
+    func emit(_ directive: consuming EdgeDirective) { directives.append(directive) }
+
+    func countGap() { gapsAnnounced += 1 }
+}

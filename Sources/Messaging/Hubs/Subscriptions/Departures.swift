@@ -1,0 +1,67 @@
+import Primitives
+import Rooms
+
+/// Removes subscriptions, together with their presence, their share of the subscriber count, and the registration of a
+/// room that is left empty.
+final class Departures {
+    private let context: HubContext
+    private let registry: SessionRegistry
+    private let router: RequestRouter
+    private let budget: WorkBudget
+    private let presence: HubPresence
+    private let counts: SubscriberCounts
+    /// Sessions whose connections are closed, but that have not left all their rooms yet.
+    private var closing: Set<SessionID> = []
+
+    init(
+        context: HubContext,
+        registry: SessionRegistry,
+        router: RequestRouter,
+        budget: WorkBudget,
+        presence: HubPresence,
+        counts: SubscriberCounts
+    ) {
+        self.context = context
+        self.registry = registry
+        self.router = router
+        self.budget = budget
+        self.presence = presence
+        self.counts = counts
+    }
+
+    func remove(_ slot: UInt32, from room: HubRoomID) {
+        guard let row = registry.row(slot, room) else { return }
+        presence.leave(slot, room: room)
+        let wasLast = registry.unsubscribe(slot, row)
+        if wasLast { router.unregister(room) } else { counts.markChanged(room) }
+    }
+
+    /// Removes a subscription that has not started, and replies with the error.
+    func refuse(_ request: PendingSubscribe, with error: RequestError) {
+        let name = registry[request.room].name
+        remove(request.session.slot, from: request.room)
+        context.emit(.subscribed(request.token, name, .failure(error)))
+    }
+
+    func close(_ session: SessionID) {
+        guard registry.isOpen(session), closing.insert(session).inserted else { return }
+        leaveRooms(session)
+    }
+
+    /// Takes the session out of its rooms, a few at a time. A Redis client may be in 100,000 rooms, and thousands of
+    /// connections may close together.
+    private func leaveRooms(_ session: SessionID) {
+        budget.perform(.departures) { [unowned self] _ in
+            precondition(registry.isOpen(session), "a slot was freed before its session had left all rooms")
+            let rooms = registry.rooms(of: session.slot, atMost: 512)
+            for room in rooms { remove(session.slot, from: room) }
+            if registry.subscriptionCount(of: session.slot) > 0 {
+                leaveRooms(session)
+            } else {
+                registry.close(session)
+                closing.remove(session)
+            }
+            return 2 * rooms.count
+        }
+    }
+}

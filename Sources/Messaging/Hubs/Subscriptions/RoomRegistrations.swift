@@ -1,0 +1,87 @@
+import Primitives
+import Rooms
+
+/// Sets a room's live position when its registration is confirmed, and registers it again when its history restarts.
+final class RoomRegistrations {
+    private let context: HubContext
+    private let registry: SessionRegistry
+    private let router: RequestRouter
+    private let subscribes: SubscribeRequests
+    private let starts: StartPositions
+    private let departures: Departures
+    private let delivery: LiveDelivery
+
+    init(
+        context: HubContext,
+        registry: SessionRegistry,
+        router: RequestRouter,
+        subscribes: SubscribeRequests,
+        starts: StartPositions,
+        departures: Departures,
+        delivery: LiveDelivery
+    ) {
+        self.context = context
+        self.registry = registry
+        self.router = router
+        self.subscribes = subscribes
+        self.starts = starts
+        self.departures = departures
+        self.delivery = delivery
+    }
+
+    func confirm(_ name: RoomName, head: RoomHead, isLive: Bool, formerEpochs: [HubMessage.FormerEpoch]) {
+        guard let room = registry.room(named: name), !registry[room].isLive else { return }
+        if registry[room].isStored, head.next == 0 {
+            // The relay treats the room as best-effort. Either its class is about to change here, or the relay's shard
+            // has not learned of a change yet.
+            registry[room].policy = context.policy(for: name)
+            if registry[room].isStored { return registerAgain(room) }
+        }
+        let hasPositions = registry[room].isStored && registry[room].startedCount > 0
+        if hasPositions, !rejoin(room, at: head) { return reset(registry[room].name) }
+        registry[room].isLive = isLive
+        registry[room].epoch = head.epoch
+        registry[room].formerEpochs = formerEpochs
+        registry[room].next = head.next
+        if hasPositions { delivery.resume(name, epoch: head.epoch, next: head.next) }
+        subscribes.startWaiting(in: room)
+    }
+
+    /// A stored room was registered again while its sessions kept their positions, as happens during a takeover. Live
+    /// sessions that have missed messages will read them from the log. Returns false if `head` does not continue the
+    /// history that they know.
+    private func rejoin(_ room: HubRoomID, at head: RoomHead) -> Bool {
+        let state = registry[room]
+        guard head.epoch == state.epoch, head.next >= state.next else { return false }
+        if head.next > state.next {
+            for slot in state.live {
+                guard let row = registry.row(slot, room) else {
+                    preconditionFailure("a live session is not subscribed")
+                }
+                registry[slot, row].next = state.next
+                registry.makeBehind(slot, row)
+            }
+        }
+        return true
+    }
+
+    /// Cancels the room's running subscriptions, and tells their clients to resubscribe.
+    func reset(_ name: RoomName) {
+        guard let room = registry.room(named: name) else { return }
+        for slot in (registry[room].live + registry[room].behind) {
+            let session = registry.session(slot)
+            departures.remove(slot, from: room)
+            context.emit(.resubscribe(session, name))
+        }
+        precondition(registry[room].startedCount == 0, "a position has survived the reset of its room")
+        if registry.room(named: name) == room { registerAgain(room) }
+    }
+
+    /// Registers the room as if it were unknown. Subscriptions that have not started yet will start in its new history.
+    private func registerAgain(_ room: HubRoomID) {
+        starts.restart(in: room)
+        registry[room].isLive = false
+        router.unregister(room)
+        router.register(room)
+    }
+}
