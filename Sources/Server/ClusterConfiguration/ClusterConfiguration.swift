@@ -2,6 +2,9 @@ import Primitives
 
 /// The checked and complete content of `cluster.toml` and the environment. Every value is concrete, and no reader has
 /// to resolve defaults. Created once at startup, and not changed afterwards.
+///
+/// Each setting is described once, in the `settings` list of its section. docs/reference/settings.md is generated from
+/// those lists.
 package struct ClusterConfiguration: Sendable, Equatable {
     /// The path of the file, or empty for `init()`.
     package var path = ""

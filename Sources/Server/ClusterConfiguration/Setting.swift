@@ -35,6 +35,8 @@ struct Setting<Section: Sendable>: Sendable {
     var members: [SettingDescription] = []
     /// Whether two sections have the same value. Only needed if `render` does not show the value.
     var isSame: (@Sendable (Section, Section) -> Bool)?
+    /// Renders the default of a secret, which `render` would hide even though it is public.
+    var renderDefault: (@Sendable (Section) -> String)?
 
     /// For example `limits.max_size = "2KiB"`.
     func line(_ path: String, _ section: Section) -> String { "\(path).\(key) = \(render(section))" }
@@ -57,7 +59,7 @@ struct Setting<Section: Sendable>: Sendable {
                 keyPath: prefix + key,
                 type: type,
                 allowed: allowed,
-                defaultValue: isRequired ? nil : render(section),
+                defaultValue: isRequired ? nil : (renderDefault ?? render)(section),
                 documentation: documentation
             )
         ]
@@ -293,7 +295,8 @@ extension Setting {
                 return nil
             },
             parse: { .string($0) },
-            isSame: { $0[keyPath: path] == $1[keyPath: path] }
+            isSame: { $0[keyPath: path] == $1[keyPath: path] },
+            renderDefault: { SettingText.quote($0[keyPath: path].text) }
         )
     }
 
@@ -344,20 +347,19 @@ extension Setting {
         )
     }
 
-    /// An inline table with its own settings.
+    /// An inline table. Only its members are documented.
     static func group<Inner>(
         _ key: String,
         _ path: Path<Inner>,
         default section: Inner,
-        _ settings: [Setting<Inner>],
-        _ documentation: String
+        _ settings: [Setting<Inner>]
     ) -> Setting {
         let keys = settings.map(\.key).joined(separator: ", ")
         return Setting(
             key: key,
             type: "table",
             allowed: "a table of \(keys)",
-            documentation: documentation,
+            documentation: "",
             render: { outer in
                 let members = settings.map { "\($0.key) = \($0.render(outer[keyPath: path]))" }
                 return "{ \(members.joined(separator: ", ")) }"

@@ -43,17 +43,4 @@ extension ClusterConfiguration {
         all += HeartbeatProfile.settings.flatMap { $0.descriptions(prefix: "heartbeat.<name>.", section: .standard) }
         return all + SectionBinding.all.dropFirst().flatMap(\.descriptions)
     }
-
-    /// The settings table as Markdown, for `docs/` and the command line.
-    package static var settingsReference: String {
-        var text = "| Setting | Type | Allowed | Default | Meaning |\n|---|---|---|---|---|\n"
-        for setting in settings {
-            let cells = [
-                "`\(setting.keyPath)`", setting.type, setting.allowed,
-                setting.defaultValue.map { "`\($0)`" } ?? "required", setting.documentation,
-            ]
-            text += "| \(cells.map { $0.replacing("|", with: "\\|") }.joined(separator: " | ")) |\n"
-        }
-        return text
-    }
 }

@@ -1,3 +1,4 @@
+import Checkout
 import ClusterConfiguration
 import Foundation
 import Primitives
@@ -112,7 +113,7 @@ import Testing
 
     @Test("variables with which the program is built and tested are no settings of a node")
     func ownVariables() throws {
-        let root = URL(filePath: SampleFile.path).deletingLastPathComponent()
+        let root = URL(filePath: Checkout.root)
         var names: Set<String> = []
         for folder in ["Package.swift", ".ci", "Tests", "Sources", "bench"] {
             let files = FileManager.default.enumerator(atPath: root.appending(path: folder).path())
@@ -332,12 +333,15 @@ import Testing
         let settings = ClusterConfiguration.settings
         #expect(Set(settings.map(\.keyPath)).count == settings.count)
         let row = settings.first { $0.keyPath == "limits.max_size" }
+        #expect(settings.count > 80)
+        #expect(settings.filter { $0.documentation.isEmpty || $0.allowed.isEmpty }.map(\.keyPath) == [])
+        #expect(settings.first { $0.keyPath == "redis.url" }?.defaultValue == "\"redis://localhost:6379/0\"")
         #expect(row?.type == "size")
         #expect(row?.allowed == "128B...64MiB")
         #expect(row?.defaultValue == "\"64KiB\"")
         #expect(settings.first { $0.keyPath == "node[].id" }?.defaultValue == nil)
         #expect(settings.contains { $0.keyPath == "namespace[].retention.time" })
         #expect(settings.contains { $0.keyPath == "heartbeat.<name>.ping_interval" })
-        #expect(ClusterConfiguration.settingsReference.contains("| `limits.max_size` | size | 128B...64MiB |"))
+        #expect(SettingsReference.markdown.contains("| `limits.max_size` | size | 128B...64MiB |"))
     }
 }

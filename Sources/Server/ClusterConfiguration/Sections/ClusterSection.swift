@@ -4,43 +4,28 @@ import TOML
 extension ClusterConfiguration {
     /// `[cluster]`: settings that all nodes must agree on.
     package struct Cluster: Sendable, Equatable {
-        /// Nodes refuse peers with a different cluster name.
         package var name = "vencejo"
-        /// The identity of the cluster. Empty: any.
         package var id = ""
         /// The value in the file. The actual mode is `ClusterConfiguration.mode`.
         package var mode = Mode.cluster
         package var backplane = Backplane.cluster
-        /// A power of two, fixed when the cluster is created.
         package var partitions = 64
         /// The number of copies of each partition in cluster mode. Use `ClusterConfiguration.replicationFactor`
         /// instead.
         package var replicationFactor = 3
-        /// The secret that nodes prove to know when they connect.
         package var secret = Secret(Cluster.sampleSecret)
         package var threads = ThreadCount.automatic
-        /// Whether event loops may use io_uring to serve many sockets with one system call.
         package var ioUring = true
-        /// Whether busy event loops look for input for a moment before they sleep.
         package var busyPolling = true
-        /// A node that is away for this long loses its replicas to other nodes.
         package var replaceAfter = Interval.seconds(600)
-        /// Maximum number of partitions that an event loop copies from or to other nodes at the same time.
         package var parallelSyncs = 1
-        /// The most replicas that all shards of a node fill at the same time. 0: only the limit of each shard holds.
         package var parallelSyncsPerNode = 0
-        /// Minimum time between the starts of two copies that an event loop receives.
         package var syncInterval = Interval.milliseconds(500)
-        /// Maximum bytes per second that an event loop sends for copies.
         package var syncRate = 64 << 20
-        /// A partition is hot if it has this share of its node's load, and this load in operations per second, for this
-        /// long.
         package var hotShare = 0.5
         package var hotRate = 1000
         package var hotAfter = Interval.seconds(10)
-        /// Whether the leader of the control group moves leaderships if the load of the nodes is uneven.
         package var autoBalance = false
-        /// The leader of the control group does not raise the feature level above this.
         package var highestFeatureLevel = 65535
 
         package init() {}
@@ -72,27 +57,19 @@ extension ClusterConfiguration {
     /// `[[node]]`: one node of the cluster.
     package struct Node: Sendable, Equatable {
         package var id = ""
-        /// The address that peers and clients connect to.
         package var host = "127.0.0.1"
         /// The address that the node listens on. Not empty after `load`.
         package var bind = ""
-        /// The failure domain.
         package var zone = "default"
-        /// Relative share of the partitions.
         package var weight = 1
         package var gatewayPort = 8000
-        /// 0 turns the listener off.
         package var respPort = 6379
-        /// Port for Redis Cluster clients. 0 turns the listener off.
         package var clusterPort = 0
-        /// Port for Redis Sentinel clients. 0 turns the listener off.
         package var sentinelPort = 0
         package var meshPort = 7946
         /// For UDP and TCP. Not 0 after `load`.
         package var gossipPort = 0
-        /// 0 turns the listener off.
         package var adminPort = 9000
-        /// Relative to the working directory, unless absolute.
         package var dataDirectory = ""
 
         package init() {}
@@ -113,125 +90,178 @@ extension ClusterConfiguration {
 
 extension ClusterConfiguration.Cluster {
     static let settings: [Setting<Self>] = [
-        .text("name", \.name, limit: 64, "Label of the mesh; a node refuses peers of another name."),
+        .text(
+            "name",
+            \.name,
+            limit: 64,
+            "Name of the cluster. Nodes reject connections from a cluster with a different name."
+        ),
         .text(
             "id",
             \.id,
             limit: 36,
             mayBeEmpty: true,
-            "Which cluster this is, as `vencejo status` prints it. A node whose data directory is empty or belongs to "
-                + "another cluster does not start then, and never founds a new cluster by mistake. Empty: not checked."
+            """
+            ID of the cluster, as shown by `vencejo status`. Set it once the cluster is in use: a node then refuses to \
+            start if its data directory is empty or belongs to another cluster. Without it, nodes with a wrong \
+            `data_dir` or a missing disk can form a new, empty cluster. Empty: not checked.
+            """
         ),
         .choice(
             "mode",
             \.mode,
-            "cluster: the nodes below share all rooms by the built-in replicated log, with no Redis anywhere. "
-                + "standalone: this node alone, with every feature but the reach across nodes. "
-                + "redis: what backplane = \"redis\" makes of it; to be said there."
+            """
+            `cluster`: the nodes share all rooms through the built-in replicated log. `standalone`: each node runs on \
+            its own, with every feature that does not need other nodes. `redis` is rejected here; set `backplane` \
+            instead.
+            """
         ),
         .choice(
             "backplane",
             \.backplane,
-            "What carries rooms from node to node. cluster: the built-in log. redis: an external Redis, see [redis]; "
-                + "REDIS_ENABLED=true in the environment says the same."
+            """
+            How messages travel between nodes. `cluster`: through the built-in log. `redis`: through the external \
+            server configured in `[redis]`. `REDIS_ENABLED=true` in the environment also selects `redis`, with the \
+            usual defaults of the `REDIS_*` variables (docs/redis/redis-mode.md).
+            """
         ),
         .integer(
             "partitions",
             \.partitions,
             1...16384,
-            "Partitions of the rooms, each one replicated log; a power of two. Fixed when the cluster is created. "
-                + "64 suits 5 nodes, 256 suits 30."
+            """
+            Number of partitions for rooms, each with its own replicated log. Must be a power of two, and cannot \
+            change once the cluster exists. More partitions spread rooms more evenly. Plan for about ten per node at \
+            the largest size you expect: 64 suits 5 nodes, 256 suits 30.
+            """
         ),
         .integer(
             "replication_factor",
             \.replicationFactor,
             1...7,
-            "Copies of each partition; 3 survive the loss of any one node. At most the number of nodes. Standalone "
-                + "mode uses 1."
+            """
+            Replicas of each partition. 3 tolerate the loss of one node, 5 the loss of two. A cluster with fewer nodes \
+            keeps fewer replicas and adds more as it grows. Without gossip, it must not exceed the number of nodes. \
+            Standalone mode uses 1.
+            """
         ),
         .secret(
             "secret",
             \.secret,
-            "Shared by all nodes and proved by each on every mesh connection. The sample value is refused, like any "
-                + "shorter than 16 bytes, when a node listens beyond loopback. Better set by VENCEJO_CLUSTER_SECRET."
+            """
+            Shared secret that authenticates every connection between nodes. A node that listens beyond loopback \
+            refuses to start with the default, which is public, or with fewer than 16 bytes. Prefer setting \
+            `VENCEJO_CLUSTER_SECRET`.
+            """
         ),
         .threads,
         .boolean(
             "io_uring",
             \.ioUring,
-            "Receive from and send to many connections by one system call where a measurement at the start finds that "
-                + "faster; false: never."
+            """
+            Allow io_uring, which serves many connections with one system call. Each node benchmarks it at startup and \
+            uses it only if it is faster. Containers usually block io_uring, which is harmless.
+            """
         ),
         .boolean(
             "busy_polling",
             \.busyPolling,
-            "Let busy event loops look for input for up to 50 us before they sleep. Not done with one processor or a "
-                + "CPU limit."
+            """
+            Let a busy shard poll for input for up to 120 µs before sleeping. Clients that wait for each reply get it \
+            at least 10 µs sooner. This uses more CPU time, but yields to any thread that needs it. Has no effect on a \
+            node that starts with a single CPU or with a CPU limit, as many containers do.
+            """
         ),
         .duration(
             "replace_after",
             \.replaceAfter,
             .seconds(1)...(.seconds(604_800)),
-            "A node that was away for so long is replaced: others get copies of what it kept. A restart or a short "
-                + "outage should not move data."
+            """
+            How long a node may be down before its replicas are rebuilt on other nodes. Keep it longer than a restart \
+            or a brief outage, so that these move no data.
+            """
         ),
         .integer(
             "parallel_syncs_per_node",
             \.parallelSyncsPerNode,
             0...1024,
-            "New replicas that all shards of a node fill at the same time; 0: only parallel_syncs holds."
+            """
+            Limit on the new replicas that all shards of a node sync concurrently, which makes the cost independent of \
+            the number of shards. 0: only `parallel_syncs` applies.
+            """
         ),
         .integer(
             "parallel_syncs",
             \.parallelSyncs,
             1...64,
-            "Copies that an event loop fills or sends to a node at a time, as Redis's parallel-syncs."
+            """
+            New replicas that one shard receives, or sends to another node, concurrently. Corresponds to \
+            `parallel-syncs` in Redis.
+            """
         ),
         .duration(
             "sync_interval",
             \.syncInterval,
             .zero...(.seconds(60)),
-            "Copies that an event loop fills begin no sooner after one of 1 MiB or more, and after a smaller one a "
-                + "tenth to all of this later. Even empty ones cost syncs and changes of members and leaders, for "
-                + "which live traffic waits."
+            """
+            Minimum time between the starts of two replica syncs on a shard, if the first had 1 MiB or more. After a \
+            smaller one the pause shrinks proportionally, down to a tenth: even an empty replica costs fsyncs, \
+            membership changes and leader changes, which delay clients.
+            """
         ),
         .size(
             "sync_rate",
             \.syncRate,
             65536...(10 << 30),
-            "Bytes of copies that an event loop sends in a second at most, so that moves leave room for what is live."
+            """
+            Rate limit for the data that a shard sends to new replicas, in bytes per second. Lower it if syncing slows \
+            down clients.
+            """
         ),
         .number(
             "hot_share",
             \.hotShare,
             0.01...1,
-            "A partition is hot when it has this part of its node's load or more, hot_rate or more, for hot_after."
+            """
+            Fraction of its node's load at which a partition is reported as hot, provided that it also reaches \
+            `hot_rate` and stays there for `hot_after`. See `vencejo hot`.
+            """
         ),
         .integer(
             "hot_rate",
             \.hotRate,
             1...1_000_000_000,
-            "Least load of a hot partition, and of a cluster whose nodes are compared: operations a second, a KiB of "
-                + "payload counting as one."
+            """
+            Minimum load for a partition to be hot, and for a cluster to be checked for imbalance. Load is operations \
+            per second, with each KiB of payload counting as one more operation.
+            """
         ),
         .duration(
             "hot_after",
             \.hotAfter,
             .seconds(1)...(.seconds(3600)),
-            "How long a partition must be hot, or the load uneven, before it is told."
+            "How long a partition must be hot, or the load uneven, before it is reported."
         ),
         .boolean(
             "auto_balance",
             \.autoBalance,
-            "Give leaderships of the most loaded node to other replicas when it is more than 20 % above the mean. No "
-                + "data moves; publishes to a partition wait for the moment of its transfer."
+            """
+            When a node's load stays more than 20 % above the mean for `hot_after`, transfer one leadership every 15 s \
+            to nodes that already have a replica, until the excess is below 15 %. No data moves, but publishes to a \
+            partition pause briefly during its transfer, and manual moves may be undone. `false` only reports the \
+            imbalance.
+            """
         ),
         .integer(
             "highest_feature_level",
             \.highestFeatureLevel,
             1...65535,
-            "Formats of a later feature level are not used, even when all nodes know them. Once they are, older "
-                + "programs cannot come back: hold the level while a new release is on trial."
+            """
+            Highest feature level that the cluster may use. A release can introduce formats that older versions cannot \
+            read. The cluster enables them as soon as all nodes support them, which rules out a downgrade. To try a \
+            release first, pin this to the level shown by `vencejo status`, and remove it once you are keeping the \
+            release.
+            """
         ),
     ]
 }
@@ -241,7 +271,10 @@ extension Setting<ClusterConfiguration.Cluster> {
         key: "threads",
         type: "integer",
         allowed: "\"auto\" or 1...256",
-        documentation: "Event loops per node; auto: the cores divided by the nodes of this file on the same host.",
+        documentation: """
+            Shards per node, each a thread with an event loop. `auto` divides the CPU cores among the nodes in the \
+            file that share a host, and stays within the node's CPU affinity and cgroup CPU quota.
+            """,
         render: {
             switch $0.threads {
             case .automatic: "\"auto\""
@@ -263,45 +296,77 @@ extension Setting<ClusterConfiguration.Cluster> {
 
 extension ClusterConfiguration.Node {
     static let settings: [Setting<Self>] = [
-        .text("id", \.id, limit: 64, required: true, "Name of the node: letters, digits, '.', '_' and '-'; unique."),
-        .text("host", \.host, limit: 253, "Address at which peers and clients reach the node."),
+        .text("id", \.id, limit: 64, required: true, "Unique name of the node: letters, digits, `.`, `_` and `-`."),
+        .text(
+            "host",
+            \.host,
+            limit: 253,
+            "Host name or IP address at which clients and other nodes reach this node, without a port."
+        ),
         .text(
             "bind",
             \.bind,
             limit: 253,
             mayBeEmpty: true,
-            "Address on which gateway, RESP and mesh listen, e.g. 0.0.0.0; empty: the same as host."
+            """
+            Address to listen on for clients and other nodes, such as `0.0.0.0` for all interfaces. Empty: the same as \
+            `host`.
+            """
         ),
-        .text("zone", \.zone, limit: 64, "Failure domain (rack, zone, site): replicas are spread over zones."),
+        .text(
+            "zone",
+            \.zone,
+            limit: 64,
+            "Failure domain: a rack, zone or site. The replicas of a partition are spread across zones."
+        ),
         .integer(
             "weight",
             \.weight,
             1...100,
-            "Relative share of the partitions, as virtual nodes are on a hash ring: weight 2 carries twice as many."
+            """
+            Relative share of the partitions, like virtual nodes on a hash ring: weight 2 gets twice as many as weight \
+            1. `vencejo weight` overrides this.
+            """
         ),
-        .integer("gateway_port", \.gatewayPort, 1...65535, "WebSocket and HTTP clients."),
-        .integer("resp_port", \.respPort, 0...65535, "Redis clients; 0: no listener."),
+        .integer("gateway_port", \.gatewayPort, 1...65535, "Port for WebSocket and HTTP clients."),
+        .integer("resp_port", \.respPort, 0...65535, "Port for Redis clients. 0: disabled."),
         .integer(
             "cluster_port",
             \.clusterPort,
             0...65535,
-            "Redis clients that speak to a Redis Cluster; 0: no listener."
+            """
+            Port for Redis clients that expect a Redis Cluster. Traffic between nodes uses `mesh_port` instead. 0: \
+            disabled.
+            """
         ),
-        .integer("sentinel_port", \.sentinelPort, 0...65535, "Redis clients that ask Sentinels; 0: no listener."),
-        .integer("mesh_port", \.meshPort, 1...65535, "Other nodes."),
+        .integer(
+            "sentinel_port",
+            \.sentinelPort,
+            0...65535,
+            "Port for Redis clients that ask a Sentinel for the master. 0: disabled."
+        ),
+        .integer("mesh_port", \.meshPort, 1...65535, "Port for connections from other nodes."),
         .integer(
             "gossip_port",
             \.gossipPort,
             0...65535,
-            "Gossip of other nodes, UDP and TCP; 0: mesh_port + 1."
+            "UDP and TCP port for gossip between nodes. 0: `mesh_port` + 1."
         ),
-        .integer("admin_port", \.adminPort, 0...65535, "Metrics, health and status, on [admin] host; 0: no listener."),
+        .integer(
+            "admin_port",
+            \.adminPort,
+            0...65535,
+            "Port for metrics, health checks, status and commands, bound to `admin.host`. 0: disabled."
+        ),
         .text(
             "data_dir",
             \.dataDirectory,
             limit: 1024,
             required: true,
-            "Directory of the log and of the node's identity; relative to the working directory. One per node."
+            """
+            Directory for the node's log and identity, absolute or relative to the working directory. Each node needs \
+            its own.
+            """
         ),
     ]
 }

@@ -3,17 +3,11 @@ import Primitives
 extension ClusterConfiguration {
     /// `[gateway]`: connections of clients.
     package struct Gateway: Sendable, Equatable {
-        /// Maximum number of connections per listener that the kernel has completed and that are not accepted yet.
         package var listenBacklog = 4096
-        /// A room that every connection joins automatically. Empty for none.
         package var broadcastRoom = "ws_broadcast"
-        /// Proxies whose `X-Forwarded-For` names the client.
         package var trustedProxies = ["127.0.0.0/8", "::1"]
-        /// These proxies name the client by the PROXY protocol instead.
         package var takesProxyHeaders = false
-        /// The address of a backend that answers the `rpc` commands of clients. Empty: none.
         package var rpcURL = ""
-        /// `KEY=URL`: the backend for methods that begin with `KEY:`.
         package var rpcRoutes: [String] = []
 
         package init() {}
@@ -21,36 +15,22 @@ extension ClusterConfiguration {
 
     /// `[admin]`: metrics, health and status.
     package struct Admin: Sendable, Equatable {
-        /// The address that each node's admin port listens on.
         package var host = "127.0.0.1"
-        /// What requests need, except those for metrics and health. Empty: nothing, unless there is a `readPassword`.
         package var password = Secret("")
-        /// Another password, which does not permit commands. Empty: there is none.
         package var readPassword = Secret("")
-        /// Certificate and key that commands show to the nodes. Empty: none.
         package var clientCertificate = ""
         package var clientKey = ""
-        /// Roles in the tokens and certificates of operators. `operateRoles` permit commands, and `ownRoles` also those
-        /// that nobody can undo.
         package var readRoles: [String] = []
         package var operateRoles: [String] = []
         package var ownRoles: [String] = []
         package var hasRoles: Bool { !readRoles.isEmpty || !operateRoles.isEmpty || !ownRoles.isEmpty }
-        /// Requests from other machines must use TLS.
         package var needsTLS = false
-        /// The file with what operators have done. Empty: none.
         package var auditLog = ""
-        /// Another file, `auditLog` with the suffix `.rooms`, has who uses retained rooms.
         package var auditsRooms = true
-        /// The audit log also has the requests that only read.
         package var auditsReads = false
-        /// Another file, with the suffix `.denials`, has everything that is refused.
         package var auditsDenials = true
-        /// Another file, with the suffix `.keys`, has the commands on keys with these prefixes.
         package var auditedKeys: [String] = []
-        /// So many of the largest rooms have a metric.
         package var roomMetrics = 0
-        /// With this size, another file is begun. So many of the earlier ones are kept.
         package var auditSize = 64 << 20
         package var auditFiles = 10
         package var logLevel = LogLevel.info
@@ -77,9 +57,7 @@ extension ClusterConfiguration {
 
     /// `[drain]`: how a node hands over its work after SIGTERM or `vencejo drain`.
     package struct Drain: Sendable, Equatable {
-        /// Maximum time for a drain. Clients that are left then are disconnected.
         package var budget = Interval.seconds(30)
-        /// The share of the budget over which clients are asked to leave.
         package var spread = 0.4
 
         package init() {}
@@ -88,35 +66,21 @@ extension ClusterConfiguration {
     /// `[auth]`: who may connect.
     package struct Auth: Sendable, Equatable {
         package var defaultAccess = DefaultAccess.allow
-        /// Allows namespaces to admit clients without a token even if the gateway does not only listen on loopback.
         package var allowAnonymousOnPublic = false
-        /// Patterns for the `Origin` of web pages that may connect. Empty allows all.
         package var origins: [String] = []
-        /// The key of tokens that are signed by HS256, HS384 or HS512. Empty: there are none.
         package var tokenSecret = Secret("")
-        /// A file with further keys for tokens, or its address. Empty: there is none.
         package var tokenKeys = ""
-        /// What tokens must have in `aud` and `iss`. Empty: anything.
         package var tokenAudience = ""
         package var tokenIssuer = ""
-        /// The claim with the client's roles.
         package var tokenRoles = "roles"
-        /// The cookie that may have the token. Empty: none.
         package var tokenCookie = ""
         package var stage = Stage.connect
-        /// The address of a backend that says who a client without a token is. Empty: none.
         package var connectURL = ""
-        /// The fields of clients' requests that this backend gets.
         package var connectHeaders = ["Cookie", "Origin", "User-Agent", "X-Forwarded-For"]
-        /// The fields that it gets from the `headers` of the connect command, as browsers cannot set others.
         package var emulatedHeaders = ["Authorization"]
-        /// The field of a request in which a trusted proxy names the user. Empty: none.
         package var userHeader = ""
-        /// The key that backends send to the server API. If empty, the server API only answers requests from loopback.
         package var apiKey = Secret("")
-        /// Signs the requests of webhooks that have no secret of their own.
         package var webhookSecret = Secret("")
-        /// How the server API reports errors.
         package var apiErrorMode = ErrorMode.transport
 
         /// What applies where the configuration grants nothing explicitly.
@@ -152,21 +116,13 @@ extension ClusterConfiguration {
     /// `[slo]`: the operator's service level objectives. They appear in the metrics, so that alert rules can compare
     /// with them.
     package struct ServiceLevels: Sendable, Equatable {
-        /// 95th percentile of the time from accept to the 101 response.
         package var handshakeP95 = Interval.milliseconds(250)
-        /// 95th percentile of the time from an accepted publish to the socket write.
         package var messageP95 = Interval.milliseconds(500)
-        /// 95th percentile of the time from ping to pong.
         package var pingP95 = Interval.milliseconds(30)
-        /// Time until a client is connected again after its node has failed.
         package var clientRecovery = Interval.seconds(10)
-        /// Time until the cluster is complete again after a node has failed.
         package var clusterRecovery = Interval.seconds(60)
-        /// Share of requests that may fail.
         package var errorRatio = 0.001
-        /// Share of sends that may fail.
         package var sendErrorRatio = 0.01
-        /// Share of connections that may open or close per minute.
         package var churnRatio = 0.05
 
         package init() {}
@@ -175,37 +131,53 @@ extension ClusterConfiguration {
 
 extension ClusterConfiguration.Gateway {
     static let settings: [Setting<Self>] = [
-        .integer("listen_backlog", \.listenBacklog, 1...65535, "Connections waiting to be accepted, per listener."),
+        .integer(
+            "listen_backlog",
+            \.listenBacklog,
+            1...65535,
+            "Connections that may wait to be accepted, per listener. The kernel caps this at `net.core.somaxconn`."
+        ),
         .text(
             "broadcast_room",
             \.broadcastRoom,
             limit: 255,
             mayBeEmpty: true,
-            "Room that every connection is in from the start, where its namespace lets it, and to which a message of "
-                + "/ws without a room goes; empty: none."
+            """
+            Room that every connection joins automatically, if its namespace allows that. Messages sent on `/ws` \
+            without a room go there. Empty: none.
+            """
         ),
         .text(
             "rpc_url",
             \.rpcURL,
             limit: 4096,
             mayBeEmpty: true,
-            "Address of a backend that answers the rpc commands of clients, as by Centrifugo's RPC proxy; empty: none."
+            "URL of a backend that handles clients' `rpc` commands, like Centrifugo's RPC proxy. Empty: none."
         ),
         .list(
             "rpc_routes",
             \.rpcRoutes,
-            "Further backends, as \"KEY=URL\". Each answers the methods that begin with its routing key and a colon."
+            """
+            Additional RPC backends, as `KEY=URL`. Each handles the methods that start with its routing key and a \
+            colon.
+            """
         ),
         .list(
             "trusted_proxies",
             \.trustedProxies,
-            "Addresses and networks of proxies. Their X-Forwarded-For names the client for "
-                + "limits.connections_per_address."
+            """
+            Addresses and networks of your proxies. Their `X-Forwarded-For` header is trusted as the client's address, \
+            for example by `limits.connections_per_address`.
+            """
         ),
         .boolean(
             "proxy_protocol",
             \.takesProxyHeaders,
-            "Trusted proxies begin each connection to gateway_port with the PROXY protocol, version 1 or 2."
+            """
+            Expect the PROXY protocol, version 1 or 2, from trusted proxies that forward TCP, such as HAProxy with \
+            `send-proxy-v2` or a network load balancer. All their connections to `gateway_port` must then start with \
+            it, including health checks.
+            """
         ),
     ]
 }
@@ -216,76 +188,108 @@ extension ClusterConfiguration.Admin {
             "host",
             \.host,
             limit: 253,
-            "Address of every node's admin port. Keep it private."
+            """
+            Address to which every node binds its `admin_port`. Keep it private. Commands reach all nodes through any \
+            one of them.
+            """
         ),
-        .boolean("tls", \.needsTLS, "Refuse requests from other machines that do not use TLS, with tls.certificates."),
+        .boolean(
+            "tls",
+            \.needsTLS,
+            """
+            Require TLS from other machines, and use it for `vencejo` commands. `tls.certificates` must then be valid \
+            for each node's `host`. Otherwise the port accepts both plaintext and TLS with those certificates.
+            """
+        ),
         .secret(
             "password",
             \.password,
-            "What commands and status requests to the admin port need; empty: nothing, unless there is a "
-                + "read_password. Metrics and health never need it. Better set by VENCEJO_ADMIN_PASSWORD."
+            """
+            Password for everything on the admin port except metrics and health checks. `vencejo` commands read it \
+            from this setting too. Empty: the port is open, unless `read_password` or roles are set. Prefer setting \
+            `VENCEJO_ADMIN_PASSWORD`.
+            """
         ),
         .secret(
             "read_password",
             \.readPassword,
-            "Another password for the admin port, which permits no commands; empty: there is none."
+            "A second, read-only password: it shows the status but allows no commands. Empty: none."
         ),
         .text(
             "client_certificate",
             \.clientCertificate,
             limit: 4096,
             mayBeEmpty: true,
-            "PEM file with the certificate that commands such as vencejo status show to the admin ports; empty: none."
+            "PEM file with the client certificate that `vencejo` commands present to admin ports (mTLS). Empty: none."
         ),
-        .text("client_key", \.clientKey, limit: 4096, mayBeEmpty: true, "PEM file with the key of that certificate."),
-        .list(
-            "operate_roles",
-            \.operateRoles,
-            "Roles with which a token or certificate, checked as those of clients, permits commands at the admin port."
+        .text(
+            "client_key",
+            \.clientKey,
+            limit: 4096,
+            mayBeEmpty: true,
+            "PEM file with the private key for `client_certificate`."
         ),
+        .list("operate_roles", \.operateRoles, "Roles that may send commands."),
         .list(
             "own_roles",
             \.ownRoles,
-            "Roles with which a token or certificate also permits removing nodes for good and changing gossip "
-                + "keys; empty: the operate_roles."
+            """
+            Owner roles, which may also remove nodes permanently, rotate gossip keys and take backups. Empty: the same \
+            as `operate_roles`.
+            """
         ),
-        .list(
-            "read_roles",
-            \.readRoles,
-            "Roles with which a token or certificate shows the status, and permits no commands."
-        ),
+        .list("read_roles", \.readRoles, "Roles that may read the status but not send commands."),
         .text(
             "audit_log",
             \.auditLog,
             limit: 4096,
             mayBeEmpty: true,
-            "File to which the node adds each command of an operator and each change of Redis users; empty: none."
+            """
+            File to which the node appends operators' commands and changes to Redis users. `vencejo audit` checks it \
+            for tampering. Nodes on one machine each need their own, so set `VENCEJO_ADMIN_AUDIT_LOG` for them. Empty: \
+            no audit log. See docs/operations/audit.md.
+            """
         ),
         .boolean(
             "audit_rooms",
             \.auditsRooms,
-            "Add who publishes to and reads rooms of the class retained to another file, whose name ends with .rooms."
+            "Record who publishes to and reads `retained` rooms, in a separate file with the suffix `.rooms`."
         ),
-        .boolean("audit_reads", \.auditsReads, "Also add requests that only read, except for health and metrics."),
+        .boolean(
+            "audit_reads",
+            \.auditsReads,
+            "Also record read-only requests such as `/status` and `/clients`, but not health checks and metrics."
+        ),
         .boolean(
             "audit_denials",
             \.auditsDenials,
-            "Add what is refused for lack of rights or for a limit to another file, whose name ends with .denials."
+            "Record requests denied by permissions or limits, in a separate file with the suffix `.denials`."
         ),
         .list(
             "audit_keys",
             \.auditedKeys,
-            "Prefixes of keys whose use is added to another file, whose name ends with .keys."
+            "Record commands on Redis keys with these prefixes, in a separate file with the suffix `.keys`."
         ),
-        .size("audit_size", \.auditSize, 4096...(1 << 40), "Size at which the node begins another audit log."),
-        .integer("audit_files", \.auditFiles, 1...1000, "Earlier audit logs that are kept."),
-        .integer("room_metrics", \.roomMetrics, 0...1000, "The largest rooms whose clients /metrics counts by name."),
+        .size("audit_size", \.auditSize, 4096...(1 << 40), "Size at which an audit log is rotated."),
+        .integer("audit_files", \.auditFiles, 1...1000, "Number of rotated audit logs to keep."),
+        .integer(
+            "room_metrics",
+            \.roomMetrics,
+            0...1000,
+            """
+            How many of the node's largest rooms get a connection count in `/metrics`. This exposes their names \
+            without a password, and makes each scrape scan the node's connections.
+            """
+        ),
         .choice(
             "log_level",
             \.logLevel,
-            "The least severe messages that nodes write to standard error. --log-level of vencejo serve comes first."
+            """
+            Minimum severity of the messages that nodes log to standard error. `vencejo serve --log-level` overrides \
+            this.
+            """
         ),
-        .choice("log_format", \.logFormat, "text, or json for programs that collect logs: one object on each line."),
+        .choice("log_format", \.logFormat, "`json` writes one JSON object per line, for log collectors."),
     ]
 }
 
@@ -296,15 +300,20 @@ extension ClusterConfiguration.Drain {
             \.budget,
             .milliseconds(100)...(.seconds(3600)),
             zero: "at once",
-            "From SIGTERM or vencejo drain to an empty node; clients that are left then are cut off. Leaderships may "
-                + "take half of it."
+            """
+            Time limit for a whole drain. Transferring leaderships may take half of it, and clients that remain at the \
+            end are disconnected. Whatever kills the process must wait longer (`terminationGracePeriodSeconds`, \
+            `TimeoutStopSec`).
+            """
         ),
         .number(
             "spread",
             \.spread,
             0...1,
-            "Part of the budget over which clients are told to go, so that they do not arrive elsewhere together; few "
-                + "of them go faster."
+            """
+            Fraction of the budget over which clients are asked to leave, so that they do not all reconnect together. \
+            At least 200 are asked per second, so a node with few clients empties much sooner.
+            """
         ),
     ]
 }
@@ -321,112 +330,132 @@ extension ClusterConfiguration.Auth {
         .choice(
             "default_access",
             \.defaultAccess,
-            "allow: every user may use a namespace that lists no roles. deny (recommended): nobody may, the default "
-                + "Redis user loses dangerous commands, and listeners beyond loopback need TLS."
+            """
+            What applies where nothing is granted explicitly. `allow`: every user may use a namespace that lists no \
+            roles. `deny`, recommended for production: nobody may, the Redis user `default` loses `FLUSHALL`, `KEYS`, \
+            `CONFIG` and other dangerous commands, and listeners beyond loopback require TLS.
+            """
         ),
         .boolean(
             "allow_anonymous_on_public",
             \.allowAnonymousOnPublic,
-            "Without it, start-up is refused when a namespace admits anonymous clients and a node listens beyond "
-                + "loopback."
+            "Start even if a node listens beyond loopback while a namespace admits clients without a token."
         ),
         .list(
             "origins",
             \.origins,
-            "Pages that may connect and publish, by their origin, e.g. \"https://example.org\"; \"*\" stands for any "
-                + "text; empty: any page."
+            """
+            Origins of the web pages that may connect and publish, such as `https://example.org` or \
+            `https://*.example.org`. `*` matches any string, `?` one character, and `null` pages without an origin, \
+            such as local files. Other pages get HTTP 403. Empty: all pages.
+            """
         ),
         .secret(
             "token_secret",
             \.tokenSecret,
-            "Key of clients' tokens that are signed by HS256, HS384 or HS512; empty: none. Better set by "
-                + "VENCEJO_AUTH_TOKEN_SECRET."
+            """
+            Signing key for client tokens that use HS256, HS384 or HS512. Empty: none. Prefer setting \
+            `VENCEJO_AUTH_TOKEN_SECRET`.
+            """
         ),
         .text(
             "token_keys",
             \.tokenKeys,
             limit: 4096,
             mayBeEmpty: true,
-            "File with further keys of tokens, or its address (https://): a JWK set, or public keys in PEM. Read again "
-                + "when it changes."
+            """
+            Additional keys for verifying tokens: a file with a JWK set or PEM public keys, which is reloaded when it \
+            changes, or the `https://` URL of such a set, which is polled every minute. Empty: none.
+            """
         ),
         .text(
             "token_audience",
             \.tokenAudience,
             limit: 255,
             mayBeEmpty: true,
-            "What tokens must have in the claim aud; empty: anything."
+            "Required value of the `aud` claim. Empty: not checked."
         ),
         .text(
             "token_issuer",
             \.tokenIssuer,
             limit: 255,
             mayBeEmpty: true,
-            "What tokens must have in the claim iss; empty: anything."
+            "Required value of the `iss` claim. Empty: not checked."
         ),
         .text(
             "token_roles",
             \.tokenRoles,
             limit: 255,
-            "Claim with the client's roles; a point leads into an object, as in realm_access.roles."
+            "Claim that lists the client's roles. Use dots for nested claims, as in `realm_access.roles`."
         ),
         .text(
             "token_cookie",
             \.tokenCookie,
             limit: 255,
             mayBeEmpty: true,
-            "Cookie in which pages may have their token; empty: none."
+            "Cookie that may carry the token in a WebSocket upgrade request. Empty: none."
         ),
         .choice(
             "stage",
             \.stage,
-            "Until when a client has to show its token: in the connect command, or already in the request for the "
-                + "WebSocket."
+            """
+            When a client must present its token. `connect`: no later than the first command of the client protocol. \
+            `upgrade`: in the WebSocket upgrade request, which gets HTTP 401 without a valid token.
+            """
         ),
         .text(
             "connect_url",
             \.connectURL,
             limit: 4096,
             mayBeEmpty: true,
-            "Address of a backend that is asked who a client without a token is, as by Centrifugo's connect proxy; "
-                + "empty: none."
+            "URL of a backend that authenticates clients without a token, like Centrifugo's connect proxy. Empty: none."
         ),
-        .list(
-            "connect_headers",
-            \.connectHeaders,
-            "Header fields of clients' requests that auth.connect_url gets."
-        ),
+        .list("connect_headers", \.connectHeaders, "Request headers that are forwarded to `connect_url`."),
         .list(
             "emulated_headers",
             \.emulatedHeaders,
-            "Header fields that auth.connect_url gets from the headers option of SDKs if the client's request does not "
-                + "have them. Clients can write anything there."
+            """
+            Headers that are forwarded to `connect_url` from the `headers` option of Centrifugo SDKs if the request \
+            lacks them, since browsers cannot set headers on a WebSocket. Clients can put anything there, so list only \
+            headers that the backend verifies.
+            """
         ),
         .text(
             "user_header",
             \.userHeader,
             limit: 255,
             mayBeEmpty: true,
-            "Header field in which a proxy of gateway.trusted_proxies names the user, such as X-Forwarded-User; empty: "
-                + "none."
+            """
+            Header in which an authenticating proxy passes the user, such as `X-Forwarded-User`. Only accepted from \
+            `gateway.trusted_proxies`. Empty: none.
+            """
         ),
         .secret(
             "api_key",
             \.apiKey,
-            "What backends send to the server API, in X-API-Key or as Authorization: apikey; empty: it answers on "
-                + "loopback only. Better set by VENCEJO_AUTH_API_KEY."
+            """
+            Key for the HTTP API, which backends send as `X-API-Key` or `Authorization: apikey …`. Empty: the API only \
+            serves loopback, which includes a load balancer on the same machine. Prefer setting \
+            `VENCEJO_AUTH_API_KEY`.
+            """
         ),
         .secret(
             "webhook_secret",
             \.webhookSecret,
-            "Signs the requests of webhooks without a secret of their own. Better set by VENCEJO_AUTH_WEBHOOK_SECRET."
+            """
+            Signs the requests of webhooks that have no secret of their own. Prefer setting \
+            `VENCEJO_AUTH_WEBHOOK_SECRET`.
+            """
         ),
         .choice(
             "api_error_mode",
             \.apiErrorMode,
-            "How the server API tells errors: by HTTP statuses, or as Centrifugo with status 200 and an error in the "
-                + "body. Requests with Authorization: apikey get the latter, those with X-Centrifugo-Error-Mode: "
-                + "transport the former, whatever is set here."
+            """
+            How the HTTP API reports errors. `reply`, which the starter file sets: status 200 with the error in the \
+            body, as Centrifugo's libraries (pycent, phpcent) require. `transport`: HTTP error statuses, for backends \
+            that check nothing else. A request overrides this with `Authorization: apikey` (`reply`) or \
+            `X-Centrifugo-Error-Mode: transport`. See docs/reference/http-api.md.
+            """
         ),
     ]
 }
@@ -435,14 +464,29 @@ extension ClusterConfiguration.ServiceLevels {
     private static let range = Interval.milliseconds(1)...Interval.seconds(3600)
 
     static let settings: [Setting<Self>] = [
-        .duration("handshake_p95", \.handshakeP95, range, "95th percentile from accept to the 101 reply."),
-        .duration("message_p95", \.messageP95, range, "95th percentile from an accepted publish to the socket write."),
-        .duration("ping_p95", \.pingP95, range, "95th percentile of ping to pong inside a region."),
-        .duration("client_recovery", \.clientRecovery, range, "A client is back after its node died."),
-        .duration("cluster_recovery", \.clusterRecovery, range, "The cluster is whole again after a node died."),
-        .number("error_ratio", \.errorRatio, 0...1, "Part of requests that may fail."),
-        .number("send_error_ratio", \.sendErrorRatio, 0...1, "Part of sends that may fail."),
-        .number("churn_ratio", \.churnRatio, 0...1, "Part of connections that may close or reconnect per minute."),
+        .duration(
+            "handshake_p95",
+            \.handshakeP95,
+            range,
+            "Time from accepting a WebSocket connection to the 101 response, 95th percentile."
+        ),
+        .duration(
+            "message_p95",
+            \.messageP95,
+            range,
+            "Time from accepting a message to writing it to a subscriber's socket, 95th percentile."
+        ),
+        .duration("ping_p95", \.pingP95, range, "Time from ping to pong within a region, 95th percentile."),
+        .duration("client_recovery", \.clientRecovery, range, "Time for a client to reconnect after its node fails."),
+        .duration(
+            "cluster_recovery",
+            \.clusterRecovery,
+            range,
+            "Time for the cluster to recover fully after a node fails."
+        ),
+        .number("error_ratio", \.errorRatio, 0...1, "Fraction of requests that may fail."),
+        .number("send_error_ratio", \.sendErrorRatio, 0...1, "Fraction of sends that may fail."),
+        .number("churn_ratio", \.churnRatio, 0...1, "Fraction of connections that may close or reconnect per minute."),
     ]
 }
 

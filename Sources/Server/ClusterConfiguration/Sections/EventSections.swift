@@ -5,9 +5,7 @@ import WebSocket
 extension ClusterConfiguration {
     /// `[lifecycle]`: the room that is told of connections, joins and leaves.
     package struct Lifecycle: Sendable, Equatable {
-        /// Empty: there is none.
         package var room = ""
-        /// The key of a stream that gets the room's events for Redis clients. Empty: there is none.
         package var stream = ""
         package var streamLength = 100_000
 
@@ -18,10 +16,8 @@ extension ClusterConfiguration {
     package struct Webhook: Sendable, Equatable {
         package var name = ""
         package var url = ""
-        /// Empty: the lifecycle room.
         package var room = ""
         package var events: [String] = []
-        /// Empty: `auth.webhook_secret`.
         package var secret = Secret("")
         package var timeout = Interval.seconds(10)
         package var maxAttempts = 125
@@ -158,45 +154,64 @@ extension ClusterConfiguration.Lifecycle {
             \.room,
             limit: 255,
             mayBeEmpty: true,
-            "Stored room that is told of connections, joins and leaves, such as \"$lifecycle\"; empty: none."
+            "Stored room that receives connect, disconnect, join and leave events, such as `$lifecycle`. Empty: none."
         ),
         .text(
             "stream",
             \.stream,
             limit: 255,
             mayBeEmpty: true,
-            "Key of a stream that gets the same events, for Redis clients; empty: none."
+            "Key of a Redis stream that receives the same events. Empty: none."
         ),
-        .integer("stream_length", \.streamLength, 100...100_000_000, "About how many events that stream keeps."),
+        .integer(
+            "stream_length",
+            \.streamLength,
+            100...100_000_000,
+            "Approximate number of events that the stream keeps."
+        ),
     ]
 }
 
 extension ClusterConfiguration.Webhook {
     static let settings: [Setting<Self>] = [
-        .text("name", \.name, limit: 64, required: true, "Names the webhook's position and its dead letters."),
-        .text("url", \.url, limit: 4096, required: true, "The address that the messages are posted to."),
+        .text("name", \.name, limit: 64, required: true, "Identifies the webhook's cursor and its dead letters."),
+        .text("url", \.url, limit: 4096, required: true, "URL to which messages are posted."),
         .text(
             "room",
             \.room,
             limit: 255,
             mayBeEmpty: true,
-            "Stored room whose messages are sent; empty: lifecycle.room."
+            "Stored room whose messages are sent. Empty: `lifecycle.room`."
         ),
-        .list("events", \.events, "Only messages whose member \"event\" is one of these are sent; empty: all."),
-        .secret("secret", \.secret, "Signs the requests; empty: auth.webhook_secret."),
-        .duration("timeout", \.timeout, .milliseconds(100)...(.seconds(300)), "Time for the receiver's answer."),
+        .list("events", \.events, "Send only messages whose `event` field is one of these. Empty: all."),
+        .secret("secret", \.secret, "Signs the requests. Empty: `auth.webhook_secret`."),
+        .duration(
+            "timeout",
+            \.timeout,
+            .milliseconds(100)...(.seconds(300)),
+            "How long to wait for the receiver's response."
+        ),
         .integer(
             "max_attempts",
             \.maxAttempts,
             1...1_000_000,
-            "Attempts before a message becomes a dead letter. The pause between them doubles from 250ms to 30s."
+            """
+            Attempts before a message becomes a dead letter. The backoff doubles from 250 ms up to 30 s, so 125 \
+            attempts take about an hour.
+            """
         ),
     ]
 }
 
 extension ClusterConfiguration.Mirror {
     static let settings: [Setting<Self>] = [
-        .text("key_prefix", \.keyPrefix, limit: 255, required: true, "Keys of database 0 whose names begin so."),
-        .text("room", \.room, limit: 255, required: true, "Stored room that has these keys as its table."),
+        .text(
+            "key_prefix",
+            \.keyPrefix,
+            limit: 255,
+            required: true,
+            "Prefix of the Redis keys in database 0 to mirror."
+        ),
+        .text("room", \.room, limit: 255, required: true, "Stored room whose table mirrors these keys."),
     ]
 }

@@ -6,23 +6,17 @@ extension ClusterConfiguration {
     /// `[gossip]`: how nodes find each other and detect failures (SWIM with Lifeguard). Gossip never decides who owns a
     /// room.
     package struct Gossip: Sendable, Equatable {
-        /// Only used in cluster mode.
         package var enabled = true
-        /// Additional addresses for joining the cluster: `host:port` or DNS names.
         package var seeds: [String] = []
         package var probeInterval = Interval.milliseconds(500)
         package var probeTimeout = Interval.milliseconds(200)
-        /// Number of members that are asked to probe a member that did not answer.
         package var indirectProbes = 3
         package var suspicionMultiplier = 4
         package var downAfter = Interval.seconds(5)
         package var gossipInterval = Interval.milliseconds(200)
-        /// Number of members that receive each round of gossip.
         package var gossipNodes = 3
         package var pushPullInterval = Interval.seconds(30)
         package var maxMembers = 1024
-        /// Comma-separated keys with 64 hexadecimal digits each. The first one encrypts. If empty, a key is derived
-        /// from the secret.
         package var keys = Secret("")
 
         package init() {}
@@ -37,69 +31,82 @@ extension ClusterConfiguration.Gossip {
         .boolean(
             "enabled",
             \.enabled,
-            "Gossip about members in cluster mode. false: the nodes of this file are the members, for ever."
+            "Use gossip in cluster mode. With `false`, membership is fixed to the nodes in the file."
         ),
         .list(
             "seeds",
             \.seeds,
-            "Where to join besides the nodes of this file: host:gossip_port, or a name of the DNS, whose addresses are "
-                + "all asked, and looked up again at each try."
+            """
+            Where to look for members besides the nodes in the file, as `host:gossip_port`. A DNS name is resolved \
+            again on every attempt, and all its addresses are tried.
+            """
         ),
         .duration(
             "probe_interval",
             \.probeInterval,
             .milliseconds(10)...(.seconds(60)),
-            "Each node probes one other member so often. Shorter: faster detection, more packets."
+            "How often a node probes one other member. Shorter means faster detection and more packets."
         ),
         .duration(
             "probe_timeout",
             \.probeTimeout,
             .milliseconds(5)...(.seconds(30)),
-            "For the answer to a probe, before others are asked to try and TCP is tried; shorter than probe_interval, "
-                + "longer than the slowest round trip."
+            """
+            How long to wait for a reply before trying indirect probes and TCP. At most half of `probe_interval`, and \
+            longer than the slowest round trip.
+            """
         ),
         .integer(
             "indirect_probes",
             \.indirectProbes,
             0...16,
-            "Members that are asked to try when a probe got no answer; 0: none."
+            "Members that are asked to probe a member that did not reply. 0: none."
         ),
         .integer(
             "suspicion_multiplier",
             \.suspicionMultiplier,
             1...32,
-            "A suspect that multiplier - 1 members accuse has multiplier x max(1, log10(members)) x probe_interval to "
-                + "show that it lives; one that fewer accuse, up to six times as long."
+            """
+            Scales the time that a suspected member has to show that it is alive: multiplier × max(1, log10(members)) \
+            × `probe_interval`, once multiplier − 1 members suspect it. With fewer, it has up to six times as long.
+            """
         ),
         .duration(
             "down_after",
             \.downAfter,
             .milliseconds(50)...(.seconds(3600)),
             zero: "as soon as the suspicion ends",
-            "As Sentinel's down-after: a member counts as down when it has been unreachable for so long at least, "
-                + "however many confirm it. A longer suspicion is waited for. Rooms do not wait: see [liveness]."
+            """
+            Minimum time that a member must be unreachable before it is declared down, however many members confirm \
+            it. A longer suspicion timeout takes precedence. Corresponds to Sentinel's `down-after-milliseconds`.
+            """
         ),
         .duration(
             "gossip_interval",
             \.gossipInterval,
             .milliseconds(10)...(.seconds(60)),
-            "News go to gossip_nodes other members so often, until all have had time to hear them."
+            "Time between gossip rounds. An update is repeated until all members are likely to have it."
         ),
-        .integer("gossip_nodes", \.gossipNodes, 1...16, "Members that each round of gossip goes to."),
+        .integer("gossip_nodes", \.gossipNodes, 1...16, "Members that each gossip round is sent to."),
         .duration(
             "push_pull_interval",
             \.pushPullInterval,
             .seconds(1)...(.seconds(3600)),
-            "A node compares all that it knows with another member over TCP so often, and looks up and asks seeds that "
-                + "are not among the members again; above 32 members less often."
+            """
+            How often a node exchanges its full member list with another node over TCP, and resolves and retries seeds \
+            that are not members. Above 32 members, this happens less often.
+            """
         ),
-        .integer("max_members", \.maxMembers, 2...1500, "Members at a time; more are refused."),
+        .integer("max_members", \.maxMembers, 2...1500, "Maximum number of members. Additional nodes are rejected."),
         .secret(
             "keys",
             \.keys,
-            "Keys of the gossip for a node whose data directory has no keyring yet: 64 hexadecimal digits each, at "
-                + "most 8, separated by commas; the first one encrypts, all decrypt. Empty: one that is derived from "
-                + "cluster.secret. Changed live by `vencejo keys`. Better set by VENCEJO_GOSSIP_KEYS."
+            """
+            Initial encryption keys, for a node whose data directory has no keyring yet: up to 8, separated by commas, \
+            of 64 hexadecimal digits each. The first encrypts, and all decrypt. Empty: derive one from \
+            `cluster.secret`. Rotate them at run time with `vencejo gossip-keys`. Prefer setting \
+            `VENCEJO_GOSSIP_KEYS`.
+            """
         ),
     ]
 }

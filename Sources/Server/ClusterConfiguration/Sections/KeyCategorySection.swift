@@ -5,13 +5,9 @@ extension ClusterConfiguration {
     /// `[[key_category]]`: rules for all keys of Redis clients whose names begin with a prefix.
     package struct KeyCategory: Sendable, Equatable {
         package var prefix = ""
-        /// Names the category in the metrics. If it is empty, the prefix does.
         package var name = ""
-        /// The time to live of keys that get none from their command. Zero: they live on.
         package var timeToLive = Interval.zero
-        /// The longest time to live. Zero: any.
         package var maxTimeToLive = Interval.zero
-        /// The part of their time to live in percent that keys may lose at random.
         package var spread = 0
 
         package init() {}
@@ -49,34 +45,30 @@ extension ClusterConfiguration.KeyCategory {
     private static let lifeRange = Interval.seconds(1)...Interval.seconds(3650 * 86400)
 
     static let settings: [Setting<Self>] = [
-        .text(
-            "prefix",
-            \.prefix,
-            limit: 255,
-            required: true,
-            "Keys whose name begins so; the longest prefix wins."
-        ),
-        .text("name", \.name, limit: 64, mayBeEmpty: true, "The category in the metrics; empty: the prefix."),
+        .text("prefix", \.prefix, limit: 255, required: true, "Prefix of the key names. The longest match wins."),
+        .text("name", \.name, limit: 64, mayBeEmpty: true, "Label of the category in metrics. Empty: the prefix."),
         .duration(
             "ttl",
             \.timeToLive,
             lifeRange,
             zero: "none",
-            "Time to live of keys that a command makes or sets without one."
+            "Time to live for keys that are created or set without one."
         ),
         .duration(
             "max_ttl",
             \.maxTimeToLive,
             lifeRange,
             zero: "any",
-            "Longest time to live; commands that ask for more, or for none, get this one."
+            "Maximum time to live. Also applies to keys that are set without one."
         ),
         .integer(
             "ttl_spread",
             \.spread,
             0...50,
-            "Percent by which each time to live is shortened at random, at most, so that keys which are written "
-                + "together do not expire together."
+            """
+            Jitter: shorten each time to live by a random amount of up to this percentage, such as 10, so that keys \
+            written together do not expire together.
+            """
         ),
     ]
 }

@@ -3,26 +3,16 @@ import Primitives
 extension ClusterConfiguration {
     /// `[log]`: the replicated log on disk.
     package struct Log: Sendable, Equatable {
-        /// Size of a write-ahead file in bytes.
         package var walFileSize = 64 << 20
-        /// Segments are merged up to this size in bytes.
         package var segmentSize = 64 << 20
         package var sync = Sync.always
-        /// Minimum time between two fsyncs while many publishes are waiting. Zero turns the delay off.
         package var commitDelay = Interval.milliseconds(1)
-        /// The retention of namespaces that do not specify one.
         package var retention = Retention()
-        /// Number of applied entries between two snapshots of a partition.
         package var snapshotEveryEntries = 10_000
-        /// Bytes of the newest messages of a partition that are kept in memory.
         package var tailRingBytes = 4 << 20
-        /// Bytes of the logs of all partitions that are kept in memory. 0 follows the node's memory.
         package var cacheSize = 0
-        /// Stored publishes are refused if the volume has fewer free bytes than this.
         package var minFreeDisk = 256 << 20
-        /// How often the replicas read and compare their whole logs.
         package var scrubInterval = Interval.seconds(24 * 3600)
-        /// Bytes of log that a node keeps only for the next incremental backup, and for how long after a backup.
         package var backupHoldSize = 1 << 30
         package var backupHoldTime = Interval.seconds(25 * 3600)
 
@@ -43,17 +33,11 @@ extension ClusterConfiguration {
     package struct Raft: Sendable, Equatable {
         package var tick = Interval.milliseconds(50)
         package var heartbeat = Interval.milliseconds(100)
-        /// Minimum time without a leader before a follower campaigns. The maximum is twice as long.
         package var election = Interval.milliseconds(600)
-        /// The same for the control group.
         package var controlElection = Interval.milliseconds(1000)
-        /// Maximum number of unanswered append messages per follower.
         package var maxInflightMessages = 256
-        /// Maximum bytes of unanswered append messages per follower.
         package var maxInflightBytes = 4 << 20
-        /// Maximum bytes of one append message.
         package var maxMessageBytes = 256 << 10
-        /// Maximum bytes of a group's uncommitted entries.
         package var maxUncommittedBytes = 16 << 20
 
         package init() {}
@@ -63,7 +47,6 @@ extension ClusterConfiguration {
     package struct Liveness: Sendable, Equatable {
         package var keepalive = Interval.milliseconds(100)
         package var suspect = Interval.milliseconds(400)
-        /// Delay between the campaigns of the first follower and the next one.
         package var rankDelay = Interval.milliseconds(60)
 
         package init() {}
@@ -72,86 +55,113 @@ extension ClusterConfiguration {
 
 extension ClusterConfiguration.Log {
     static let settings: [Setting<Self>] = [
-        .size("wal_file_size", \.walFileSize, (1 << 20)...(4 << 30), "One write-ahead file, preallocated."),
+        .size(
+            "wal_file_size",
+            \.walFileSize,
+            (1 << 20)...(4 << 30),
+            "Size of each preallocated write-ahead file, which all partitions of a node share."
+        ),
         .size(
             "segment_size",
             \.segmentSize,
             (64 << 10)...(4 << 30),
-            "Segments of a partition are merged until they have this size."
+            "A partition's segment files are merged until they reach this size."
         ),
         .choice(
             "sync",
             \.sync,
-            "always: fsync before anything is acknowledged. everysec: once a second. never: when the kernel likes. "
-                + "Anything but always breaks the promise of guaranteed and retained rooms."
+            """
+            When the log is synced to disk. `always`: before a message is acknowledged. `everysec`: once a second. \
+            `never`: when the kernel decides. With the last two, guaranteed and retained rooms can lose acknowledged \
+            messages if all replicas lose power, and nodes warn at startup.
+            """
         ),
         .duration(
             "commit_delay",
             \.commitDelay,
             .microseconds(1)...(.seconds(1)),
             zero: "none",
-            "Least time between two fsyncs while many publishes wait, so that they share one; a lone publish never "
-                + "waits."
+            """
+            Minimum time between fsyncs while many publishes are waiting, so that they share one (group commit). A \
+            lone publish never waits.
+            """
         ),
         .duration(
             "retention_time",
             \.retention.time,
             ClusterConfiguration.Retention.timeRange,
             zero: "unlimited",
-            "Default age of the oldest publication of a room."
+            "Maximum age of a room's messages, unless its namespace sets one."
         ),
         .integer(
             "retention_count",
             \.retention.count,
             0...1_000_000_000,
-            "Default publications per room; 0: unlimited."
+            "Maximum messages per room, unless its namespace sets a number. 0: unlimited."
         ),
         .size(
             "retention_bytes",
             \.retention.bytes,
             1024...(1 << 44),
             zero: "unlimited",
-            "Default payload bytes per room."
+            "Maximum payload bytes per room, unless its namespace sets a size."
         ),
         .integer(
             "snapshot_every_entries",
             \.snapshotEveryEntries,
             16...100_000_000,
-            "Applied entries between two snapshots of a partition: less replay at start against more writing. "
-                + "Keys also wait until the log has grown by as much as they took the last time, and by 64 MiB."
+            """
+            Log entries between snapshots of a partition. Fewer means faster startup and more disk writes. For Redis \
+            keys, the log must also have grown by their size at the last snapshot, and by at least 64 MiB.
+            """
         ),
         .size(
             "tail_ring_bytes",
             \.tailRingBytes,
             (64 << 10)...(1 << 30),
-            "Newest entries of each partition kept in memory for fan-out and resumes; at least max_size."
+            """
+            Newest entries of each partition to keep in memory, for fan-out and resuming clients. At least \
+            `limits.max_size`.
+            """
         ),
         .size(
             "cache_size",
             \.cacheSize,
             (8 << 20)...(1 << 40),
             zero: "a quarter of the node's memory",
-            "Most that a node keeps in memory of the logs of all partitions; it lowers tail_ring_bytes if necessary."
+            """
+            Memory limit for all cached logs of a node. Lowers `tail_ring_bytes` if necessary. In a container, the \
+            node's memory is the container's limit.
+            """
         ),
         .size(
             "min_free_disk",
             \.minFreeDisk,
             (1 << 20)...(1 << 44),
             zero: "not watched",
-            "Below this the node refuses guaranteed publishes and reports it, rather than filling the disk."
+            """
+            Free disk space below which a node reports a full disk and hands its partitions to nodes with more. If no \
+            replica has space, messages that must be stored are rejected.
+            """
         ),
         .duration(
             "scrub_interval",
             \.scrubInterval,
             .seconds(60)...(.seconds(365 * 24 * 3600)),
-            "How often the replicas read and compare their whole logs. New entries are compared within minutes."
+            """
+            How often the replicas of a partition read and compare their entire logs, to detect corruption in old \
+            entries. New entries are always compared within minutes.
+            """
         ),
         .size(
             "backup_hold_size",
             \.backupHoldSize,
             (1 << 20)...(1 << 44),
             zero: "no log is held",
-            "Disk space per node for the log since the last backup, so that every moment in between can be restored."
+            """
+            How much log each node holds for the next incremental backup, which allows point-in-time restores between \
+            backups. Expired and deleted data stays on disk while it is held.
+            """
         ),
         .duration(
             "backup_hold_time",
@@ -165,52 +175,83 @@ extension ClusterConfiguration.Log {
 
 extension ClusterConfiguration.Raft {
     static let settings: [Setting<Self>] = [
-        .milliseconds("tick_ms", \.tick, 1...1000, "Resolution of the timers."),
-        .milliseconds("heartbeat_ms", \.heartbeat, 1...10_000, "Between two heartbeats of a leader; at least tick_ms."),
+        .milliseconds("tick_ms", \.tick, 1...1000, "Timer resolution."),
+        .milliseconds(
+            "heartbeat_ms",
+            \.heartbeat,
+            1...10_000,
+            "Time between a leader's heartbeats. At least `tick_ms`."
+        ),
         .milliseconds(
             "election_ms",
             \.election,
             10...60_000,
-            "Shortest silence after which a follower campaigns; at least 3 x heartbeat_ms. The longest is twice that."
+            """
+            Election timeout: a follower starts an election when the leader has been silent for one to two times this \
+            long. At least 3 × `heartbeat_ms`.
+            """
         ),
         .milliseconds(
             "control_election_ms",
             \.controlElection,
             10...60_000,
-            "The same for the control group, where calm matters more; at least election_ms."
+            """
+            Election timeout of the control group, which decides membership and placement and should rarely change \
+            leaders. At least `election_ms`.
+            """
         ),
-        .integer("max_inflight_messages", \.maxInflightMessages, 1...65536, "Unanswered append messages per follower."),
+        .integer(
+            "max_inflight_messages",
+            \.maxInflightMessages,
+            1...65536,
+            "Maximum append messages in flight per follower."
+        ),
         .size(
             "max_inflight_bytes",
             \.maxInflightBytes,
             (64 << 10)...(1 << 30),
-            "Bytes of them; at least max_message_bytes."
+            "Maximum bytes of append messages in flight per follower. At least `max_message_bytes`."
         ),
         .size(
             "max_message_bytes",
             \.maxMessageBytes,
             (4 << 10)...(64 << 20),
-            "Entries of one append message; a single larger entry travels alone."
+            "Maximum bytes of entries per append message. A larger entry is sent on its own."
         ),
         .size(
             "max_uncommitted_bytes",
             \.maxUncommittedBytes,
             (64 << 10)...(1 << 30),
-            "Entries of a group without a majority yet; beyond it publishes are refused for now."
+            """
+            Maximum bytes of entries per partition that have not reached a majority. Beyond that, publishes get a \
+            temporary error.
+            """
         ),
     ]
 }
 
 extension ClusterConfiguration.Liveness {
     static let settings: [Setting<Self>] = [
-        .milliseconds("keepalive_ms", \.keepalive, 1...10_000, "Between two keep-alives of a node pair."),
+        .milliseconds(
+            "keepalive_ms",
+            \.keepalive,
+            1...10_000,
+            "Time between keep-alive messages for each pair of nodes."
+        ),
         .milliseconds(
             "suspect_ms",
             \.suspect,
             10...60_000,
-            "Silence after which a node's followers campaign; at least 2 x keepalive_ms. Longer: fewer needless "
-                + "campaigns on a shaky network, slower failover."
+            """
+            Silence after which a node is suspected and its partitions elect new owners. At least 2 × `keepalive_ms`. \
+            Longer means fewer needless elections on an unstable network, but slower failover.
+            """
         ),
-        .milliseconds("rank_delay_ms", \.rankDelay, 1...10_000, "Head start of each follower over the next in rank."),
+        .milliseconds(
+            "rank_delay_ms",
+            \.rankDelay,
+            1...10_000,
+            "Head start that each follower has over the next in rank when starting an election."
+        ),
     ]
 }

@@ -3,14 +3,9 @@ import Primitives
 extension ClusterConfiguration {
     /// `[mesh]`: the links between the nodes.
     package struct Mesh: Sendable, Equatable {
-        /// Maximum bytes of live messages that are queued for one peer. Above that, the link is reset.
         package var queue = 64 << 20
-        /// Maximum bytes of snapshots, old entries and histories that are queued for one peer. Further messages are
-        /// dropped.
         package var bulkQueue = 64 << 20
-        /// Maximum bytes of these that can delay a live message.
         package var bulkAhead = 256 << 10
-        /// Paths of PEM files. Either all three are set, or none.
         package var tlsAuthorities = ""
         package var tlsCertificate = ""
         package var tlsKey = ""
@@ -28,40 +23,52 @@ extension ClusterConfiguration.Mesh {
             "queue",
             \.queue,
             (32 << 20)...(1 << 30),
-            "Live messages that may wait for one node: votes, heartbeats, publications, answers. Above it the link is "
-                + "reset, and both sides begin again from their positions."
+            """
+            Maximum live traffic queued for one node: votes, heartbeats, publications and replies. Beyond that, the \
+            connection is reset and both sides resume from their positions.
+            """
         ),
         .size(
             "bulk_queue",
             \.bulkQueue,
             (32 << 20)...(1 << 30),
-            "Snapshots, entries for a follower that is behind, and pages of history that may wait for one node. What "
-                + "comes above it is dropped, and asked for again."
+            "Maximum bulk traffic queued for one node. Additional messages are dropped and requested again."
         ),
         .size(
             "bulk_ahead",
             \.bulkAhead,
             (16 << 10)...(16 << 20),
-            "How much of these may stand in front of the socket, and so before a live message, with one message more. "
-                + "Smaller: calmer live messages beside a snapshot; larger: faster snapshots."
+            """
+            Bulk traffic that may be queued ahead of a live message, plus one bulk message. Less keeps latency low \
+            while a snapshot is sent; more makes snapshots faster.
+            """
         ),
         .text(
             "tls_ca",
             \.tlsAuthorities,
             limit: 4096,
             mayBeEmpty: true,
-            "File (PEM) with the certificate of the authority that signs the nodes' certificates, and only those. "
-                + "With tls_certificate and tls_key links speak TLS 1.3, and who shows no such certificate "
-                + "is refused."
+            """
+            PEM file with a certificate authority (CA) that signs this cluster's nodes and nothing else. With \
+            `tls_certificate` and `tls_key`, it enables mutual TLS 1.3 (mTLS), and peers without such a certificate \
+            are rejected. Set all three on every node or on none. To create and rotate them, see \
+            docs/operations/tls.md.
+            """
         ),
         .text(
             "tls_certificate",
             \.tlsCertificate,
             limit: 4096,
             mayBeEmpty: true,
-            "File (PEM) with the node's certificate, and those between it and tls_ca. Empty on all nodes: no TLS."
+            "PEM file with this node's certificate, followed by any intermediates up to `tls_ca`. Empty: no TLS."
         ),
-        .text("tls_key", \.tlsKey, limit: 4096, mayBeEmpty: true, "File (PEM) with the key of tls_certificate."),
+        .text(
+            "tls_key",
+            \.tlsKey,
+            limit: 4096,
+            mayBeEmpty: true,
+            "PEM file with the private key for `tls_certificate`."
+        ),
     ]
 }
 

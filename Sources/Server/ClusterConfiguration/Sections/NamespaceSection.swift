@@ -3,7 +3,6 @@ import Primitives
 extension ClusterConfiguration {
     /// `[[namespace]]`: settings for all rooms whose names begin with a prefix.
     package struct Namespace: Sendable, Equatable {
-        /// Empty for the default settings.
         package var prefix = "" {
             didSet { prefixBytes = Array(prefix.utf8) }
         }
@@ -11,53 +10,31 @@ extension ClusterConfiguration {
         package private(set) var prefixBytes: [UInt8] = []
         package var deliveryClass = DeliveryClass.guaranteed
         package var priority = Priority.normal
-        /// The retention of each room. Ignored for best effort.
         package var retention = Retention()
-        /// Messages that are older than this are not delivered. Zero turns this off.
         package var messageTTL = Interval.zero
-        /// The name of an existing heartbeat profile.
         package var heartbeat = HeartbeatProfile.standard.name
-        /// Maximum publications per second and connection. 0 for no limit.
         package var publishRate = 0
-        /// Maximum number of publications in a burst.
         package var publishBurst = 200
-        /// WebSockets in these rooms, and publications to them per second, in the whole cluster. 0 for no limit.
         package var clusterConnections = 0
         package var clusterPublishRate = 0
-        /// Roles that may subscribe. If it is empty, `auth.default_access` decides.
         package var subscribeRoles: [String] = []
-        /// Roles that may publish. If it is empty, `auth.default_access` decides.
         package var publishRoles: [String] = []
-        /// Roles that may use shared cursors.
         package var sharedCursorRoles: [String] = []
-        /// Whether clients without a token may subscribe.
         package var anonymousSubscribe = false
-        /// Whether clients without a token may publish.
         package var anonymousPublish = false
-        /// Whether publications are compressed (permessage-deflate) for clients that support it.
         package var compression = false
         /// Maximum payload of a publication in bytes, or 0 for `limits.max_size`. Use `maxPublicationBytes` instead.
         package var maxMessageSize = 0
-        /// Whether clients and backends can ask who is in a room.
         package var presence = false
-        /// Whether subscribers that ask for it are told who joins and leaves.
         package var joinLeave = false
-        /// Whether all subscribers are told.
         package var forcesJoinLeave = false
-        /// How long a consumer has to acknowledge a message before it gets it again. Zero turns this off.
         package var ackTimeout = Interval.zero
-        /// How often a consumer gets a message before it goes to `deadLetterRoom`.
         package var maxAttempts = 5
-        /// Empty: a message comes again until it is acknowledged.
         package var deadLetterRoom = ""
-        /// The most bytes that a member may say of itself.
         package var presenceData = 0
-        /// Whether the lifecycle room is told who joins and leaves.
         package var reportsMembers = false
         package var countsDeliveries = false
-        /// Whether the rooms are tables.
         package var isKeyed = false
-        /// Zero: keys stay until they are removed.
         package var keyTTL = Interval.zero
         package var maxKeys = 1_000_000
         package var clientKey = ClientKey.any
@@ -177,141 +154,194 @@ extension ClusterConfiguration.Namespace {
             limit: 255,
             mayBeEmpty: true,
             required: true,
-            "Rooms whose name begins so; the longest prefix wins; empty: the default."
+            "Prefix of the room names. The empty prefix covers all rooms that no other namespace matches."
         ),
         .choice(
             "class",
             \.deliveryClass,
-            "best_effort: ordered, not stored. guaranteed: acknowledged when a majority has it on disk, replayed. "
-                + "retained: as guaranteed, for rooms whose own retention keeps them long."
+            """
+            Delivery class (docs/reference/semantics.md). `best_effort`: ordered but not stored, so disconnected \
+            subscribers miss messages. `guaranteed`: acknowledged once a majority of replicas has it on disk, and \
+            replayed after a reconnect. `retained`: the same, for rooms to which you give a long `retention`.
+            """
         ),
-        .choice("priority", \.priority, "Who goes first under load; each priority has queues of its own."),
+        .choice("priority", \.priority, "Which messages are sent first under load. Each priority has its own queues."),
         .group(
             "retention",
             \.retention,
             default: ClusterConfiguration.Retention(),
-            ClusterConfiguration.Retention.settings,
-            "How long publications stay readable; refused for best_effort."
+            ClusterConfiguration.Retention.settings
         ),
         .duration(
             "message_ttl",
             \.messageTTL,
             .milliseconds(1)...(.seconds(30 * 86400)),
             zero: "never",
-            "Age beyond which a publication is dropped and counted instead of being delivered late."
+            "Age at which a message is dropped and counted instead of being delivered late."
         ),
         .text(
             "heartbeat",
             \.heartbeat,
             limit: 64,
-            "Heartbeat profile of connections that subscribe here, where it is tighter than the profile standard and "
-                + "those of their other rooms."
+            """
+            Heartbeat profile for connections that subscribe to these rooms. The strictest profile among a \
+            connection's rooms applies, and one that is more lenient than `standard` has no effect.
+            """
         ),
         .integer(
             "publish_rate",
             \.publishRate,
             0...1_000_000,
-            "Publications per second and connection into these rooms; more are refused. 0: unlimited."
+            """
+            Rate limit: publishes per second to these rooms from one connection. Additional ones get error 111 (HTTP \
+            429). For untrusted human users, 100 with a burst of 200 works well. 0: unlimited, which load tests need \
+            if they publish tens of thousands per second over one connection.
+            """
         ),
-        .integer("publish_burst", \.publishBurst, 1...1_000_000, "Publications that one connection may send at once."),
+        .integer(
+            "publish_burst",
+            \.publishBurst,
+            1...1_000_000,
+            "Publishes that a connection may send in a burst before `publish_rate` applies."
+        ),
         .integer(
             "cluster_connections",
             \.clusterConnections,
             0...100_000_000,
-            "WebSockets that are in any of these rooms, in the whole cluster. 0: unlimited."
+            "Cluster-wide quota of WebSockets in any of these rooms (docs/operations/quotas.md). 0: unlimited."
         ),
         .integer(
             "cluster_publish_rate",
             \.clusterPublishRate,
             0...1_000_000,
-            "Publications per second to these rooms by WebSocket and HTTP, in the whole cluster. 0: unlimited."
+            "Cluster-wide quota of publishes per second to these rooms, over WebSocket and HTTP combined. 0: unlimited."
         ),
         .list(
             "subscribe_roles",
             \.subscribeRoles,
-            "Roles that may subscribe and read history; empty: see auth.default_access. A client without a token has "
-                + "the role \"anonymous\"."
+            """
+            Roles that may subscribe and read history. Roles come from tokens; clients without one have the role \
+            `anonymous`. Empty: every user, or nobody if `auth.default_access` is `deny`. With `deny`, the role `*` \
+            means every user.
+            """
         ),
-        .list("publish_roles", \.publishRoles, "Roles that may publish; empty: see auth.default_access."),
+        .list("publish_roles", \.publishRoles, "Roles that may publish, with the same rules as `subscribe_roles`."),
         .list(
             "shared_cursor_roles",
             \.sharedCursorRoles,
-            "Roles that may use a cursor together with other users; empty: see auth.default_access."
+            """
+            Roles that may share a cursor with other users. Empty: every reader, or nobody if `auth.default_access` is \
+            `deny`.
+            """
         ),
         .boolean(
             "anonymous_subscribe",
             \.anonymousSubscribe,
-            "Clients without a token may subscribe and read history."
+            "Let clients without a token subscribe and read history. Otherwise they get error 103 (HTTP 403)."
         ),
         .boolean(
             "anonymous_publish",
             \.anonymousPublish,
-            "Clients without a token may publish; the server API needs auth.api_key otherwise."
+            """
+            Let clients without a token publish. Otherwise they get error 103 (HTTP 403), and the HTTP API requires \
+            `auth.api_key`. Backends with that key may always publish.
+            """
         ),
         .boolean(
             "compression",
             \.compression,
-            "Publications go compressed (permessage-deflate) to the clients that offer it, as browsers do."
+            """
+            Compress messages (permessage-deflate) for clients that support it, as browsers do. Each message is \
+            compressed once for all of them, and longer ones shrink more. For an example and its CPU cost, see \
+            docs/reference/measurements.md.
+            """
         ),
         .size(
             "max_message_size",
             \.maxMessageSize,
             1...(64 << 20),
             zero: "the same as limits.max_size",
-            "Largest payload of a publication; at most limits.max_size."
+            """
+            Maximum payload size, up to `limits.max_size`. Larger messages get error 107 (HTTP 413). With 0, Redis \
+            clients may publish at least 4 MiB.
+            """
         ),
-        .boolean("presence", \.presence, "Whoever may read a room can ask who is in it. Not in Redis mode."),
+        .boolean(
+            "presence",
+            \.presence,
+            "Let backends and a room's readers query who is in it (docs/web/presence.md). Not available in Redis mode."
+        ),
         .boolean(
             "join_leave",
             \.joinLeave,
-            "Subscribers that ask for it are told who joins and leaves a room. Not in Redis mode."
+            "Send join and leave events to subscribers that request them. Not available in Redis mode."
         ),
-        .boolean("force_push_join_leave", \.forcesJoinLeave, "With join_leave: all subscribers are told."),
+        .boolean("force_push_join_leave", \.forcesJoinLeave, "With `join_leave`: send the events to all subscribers."),
         .size(
             "presence_data",
             \.presenceData,
             1...(16 << 10),
             zero: "none",
-            "With presence: the most that a member may say of itself, such as that it is typing."
+            "With `presence`: maximum size of the data that a member may set, such as a typing indicator."
         ),
-        .boolean("lifecycle", \.reportsMembers, "lifecycle.room is told who joins and leaves these rooms."),
+        .boolean("lifecycle", \.reportsMembers, "Publish joins and leaves in these rooms to `lifecycle.room`."),
         .duration(
             "ack_timeout",
             \.ackTimeout,
             .milliseconds(100)...(.seconds(86400)),
             zero: "never",
-            "A consumer gets a message again that it has not acknowledged in this time, which doubles with each "
-                + "attempt."
+            """
+            Redeliver a message that a consumer has not acknowledged within this time, which doubles with each \
+            attempt. With `0s`, it is redelivered only when the consumer subscribes again.
+            """
         ),
         .integer(
             "max_attempts",
             \.maxAttempts,
             1...1000,
-            "Deliveries of a message before it goes to dead_letter_room."
+            "Deliveries after which a message goes to `dead_letter_room` and the consumer moves on."
         ),
         .text(
             "dead_letter_room",
             \.deadLetterRoom,
             limit: 255,
             mayBeEmpty: true,
-            "Stored room that gets a message after its last attempt; empty: it comes again until it is acknowledged."
+            "Stored room that receives messages after their last attempt. Empty: redeliver until acknowledged."
         ),
-        .boolean("report", \.countsDeliveries, "Nodes count for each room what becomes of its messages."),
-        .boolean("keyed", \.isKeyed, "The rooms are tables: each keeps the newest publication of each key."),
+        .boolean(
+            "report",
+            \.countsDeliveries,
+            "Count delivery outcomes per room, for `POST /api/report`. Not available in Redis mode."
+        ),
+        .boolean(
+            "keyed",
+            \.isKeyed,
+            """
+            Make each room a table that keeps the newest message per row key (docs/web/keyed-rooms.md). Not available \
+            in Redis mode.
+            """
+        ),
         .duration(
             "key_ttl",
             \.keyTTL,
             .milliseconds(100)...(.seconds(3650 * 86400)),
             zero: "never",
-            "With keyed: a key is removed when it has not been set for this time."
+            "With `keyed`: remove rows that have not been set for this long."
         ),
-        .integer("max_keys", \.maxKeys, 1...10_000_000, "With keyed: the most keys of a room."),
+        .integer("max_keys", \.maxKeys, 1...10_000_000, "With `keyed`: maximum rows per room."),
         .choice(
             "client_key",
             \.clientKey,
-            "With keyed: a client sets any key, that of its connection, or that of its user."
+            """
+            With `keyed`: which row key a client writes: `any`, its connection's ID (`client_id`) or its user's ID \
+            (`user_id`).
+            """
         ),
-        .boolean("coalesce", \.coalesces, "With keyed: a subscriber that is behind skips changes that are replaced."),
+        .boolean(
+            "coalesce",
+            \.coalesces,
+            "With `keyed`: let a lagging subscriber skip changes that later ones have superseded."
+        ),
     ]
 }
 
@@ -319,14 +349,25 @@ extension ClusterConfiguration.Retention {
     static let timeRange = Interval.seconds(1)...Interval.seconds(3650 * 86400)
 
     static let settings: [Setting<Self>] = [
-        .duration("time", \.time, timeRange, zero: "unlimited", "Age of the oldest; default: log.retention_time."),
-        .integer("count", \.count, 0...1_000_000_000, "Per room; 0: unlimited; default: log.retention_count."),
+        .duration(
+            "time",
+            \.time,
+            timeRange,
+            zero: "unlimited",
+            "Maximum age of a room's messages. Inherited from `log.retention_time` if omitted."
+        ),
+        .integer(
+            "count",
+            \.count,
+            0...1_000_000_000,
+            "Maximum messages per room. 0: unlimited. Inherited from `log.retention_count` if omitted."
+        ),
         .size(
             "bytes",
             \.bytes,
             1024...(1 << 44),
             zero: "unlimited",
-            "Payload bytes per room; default: log.retention_bytes."
+            "Maximum payload bytes per room. Inherited from `log.retention_bytes` if omitted."
         ),
     ]
 }
@@ -337,13 +378,16 @@ extension ClusterConfiguration.HeartbeatProfile {
             "ping_interval",
             \.pingInterval,
             .milliseconds(100)...(.seconds(30)),
-            "Time between two pings of the server."
+            "Time between the server's pings."
         ),
         .duration(
             "ping_timeout",
             \.pingTimeout,
             .milliseconds(100)...(.seconds(30)),
-            "A connection whose pong takes longer is closed. Together with ping_interval at most 30s."
+            """
+            Close a connection whose pong takes longer than this. Together with `ping_interval` it may be at most 30 \
+            s, so that no dead connection goes unnoticed for longer.
+            """
         ),
     ]
 }

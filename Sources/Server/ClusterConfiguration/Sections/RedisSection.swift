@@ -18,11 +18,8 @@ extension ClusterConfiguration {
 
     /// `[redis]`: the external Redis of `backplane = "redis"`.
     package struct Redis: Sendable, Equatable {
-        /// If false, the node does not connect to Redis, and works alone.
         package var enabled = true
-        /// If false, rooms are not shared, and only the commands of the connection pool use Redis.
         package var pubsubEnabled = true
-        /// May contain a password.
         package var url = Secret(Redis.defaultURL)
         package var channelPrefix = "chat_system"
         package var subscribe = RedisSubscription.pattern
@@ -39,14 +36,10 @@ extension ClusterConfiguration {
         package var streamReaders = 1
         package var waitReplicas = 0
         package var waitTimeout = Interval.seconds(1)
-        /// `host:port` of servers that may replace the one in `url`. Only used without Sentinels.
         package var replicas: [String] = []
-        /// `host:port` of the Sentinels. If empty, `url` specifies the server.
         package var sentinels: [String] = []
         package var sentinelMaster = "mymaster"
         package var sentinelPassword = Secret("")
-        /// Paths of PEM files for a `rediss` URL. Without them, the system's authorities are used, and no client
-        /// certificate.
         package var tlsAuthorities = ""
         package var tlsCertificate = ""
         package var tlsKey = ""
@@ -106,133 +99,176 @@ extension ClusterConfiguration.Redis {
         .boolean(
             "enabled",
             \.enabled,
-            "Whether backplane = \"redis\" connects to Redis; false: the node works alone, as in mode standalone. "
-                + "REDIS_ENABLED."
+            """
+            With `false`, nodes do not connect to Redis and run on their own, as in standalone mode. Variable: \
+            `REDIS_ENABLED`.
+            """
         ),
         .boolean(
             "pubsub_enabled",
             \.pubsubEnabled,
-            "Whether rooms go through Redis; false: they stay on each node, and only health and statistics ask Redis. "
-                + "REDIS_PUBSUB_ENABLED."
+            """
+            With `false`, messages stay on their node, and Redis is only used for health checks and statistics. \
+            Variable: `REDIS_PUBSUB_ENABLED`, which defaults to false if only the environment selects Redis.
+            """
         ),
         .secret(
             "url",
             \.url,
-            "redis://[[user]:password@]host[:port][/database], by default redis://localhost:6379/0; rediss:// for TLS. "
-                + "Parameters behind a ? are read as redis-py reads them, and go before the settings here. REDIS_URL."
+            """
+            `redis://[[user]:password@]host[:port][/database]`, or `rediss://` for TLS. Query parameters mean the same \
+            as in redis-py, and override the other settings. The URL is never printed. Variable: `REDIS_URL`.
+            """
         ),
         .text(
             "channel_prefix",
             \.channelPrefix,
             limit: 64,
-            "The global room's channel; other rooms are channels prefix:room, and keys begin so. REDIS_CHANNEL_PREFIX."
+            """
+            Channel for `gateway.broadcast_room`. Other rooms use the channel `<prefix>:<room>`, and all Redis keys \
+            start with `<prefix>:`. Variable: `REDIS_CHANNEL_PREFIX`.
+            """
         ),
         .choice(
             "subscribe",
             \.subscribe,
-            "pattern: one subscription to prefix:* per node, which hears every room. channels: one per room that has "
-                + "members on the node."
+            """
+            `pattern`: each node receives all rooms through one subscription to `<prefix>:*`. `channels`: each node \
+            subscribes to the rooms that have local subscribers.
+            """
         ),
-        .integer("pool_min", \.poolMinimum, 0...1000, "Connections that the pool opens before anybody needs them."),
-        .integer("pool_size", \.poolSize, 1...1000, "Connections that the pool keeps open. REDIS_POOL_SIZE."),
+        .integer("pool_min", \.poolMinimum, 0...1000, "Connections that the pool opens in advance."),
+        .integer(
+            "pool_size",
+            \.poolSize,
+            1...1000,
+            "Connections that the pool keeps open. Variable: `REDIS_POOL_SIZE`."
+        ),
         .integer(
             "max_connections",
             \.maxConnections,
             4...10_000,
-            "Connections of all kinds: the pool's, and the backplane's own. REDIS_MAX_CONNECTIONS."
+            """
+            Maximum connections, pooled and dedicated. If all are busy, a request waits for up to `socket_timeout`. \
+            Variable: `REDIS_MAX_CONNECTIONS`.
+            """
         ),
         .duration(
             "socket_timeout",
             \.socketTimeout,
             Interval.milliseconds(10)...Interval.seconds(300),
-            "For the answer to a command, and for a connection of the pool. REDIS_SOCKET_TIMEOUT, in seconds."
+            "How long to wait for a reply, or for a pooled connection. Variable: `REDIS_SOCKET_TIMEOUT`, in seconds."
         ),
         .duration(
             "connect_timeout",
             \.connectTimeout,
             Interval.milliseconds(10)...Interval.seconds(300),
-            "For a connection to be made."
+            "How long to wait for a new connection."
         ),
         .boolean(
             "retry_on_timeout",
             \.retryOnTimeout,
-            "Send again what was not answered in time; other nodes may then hear a best-effort message twice. "
-                + "REDIS_RETRY_ON_TIMEOUT."
+            """
+            Resend a message after a timeout. Clients of other nodes may then receive a best-effort message twice. \
+            With `false`, only this node's clients receive it. Variable: `REDIS_RETRY_ON_TIMEOUT`.
+            """
         ),
         .integer(
             "retry_attempts",
             \.retryAttempts,
             0...100,
-            "Retries after a failure before the circuit breaker opens and rooms are served locally. "
-                + "REDIS_RETRY_ATTEMPTS."
+            """
+            Retries after a failure before the circuit breaker opens and the node serves its rooms locally for a \
+            while. Variable: `REDIS_RETRY_ATTEMPTS`.
+            """
         ),
         .duration(
             "retry_base",
             \.retryBase,
             Interval.milliseconds(1)...Interval.seconds(60),
-            "The first pause between two attempts; each is about twice as long as the one before, with jitter."
+            "Initial backoff between attempts. It roughly doubles each time, with jitter."
         ),
         .duration(
             "retry_max",
             \.retryCeiling,
             Interval.milliseconds(1)...Interval.seconds(3600),
-            "The longest pause between two attempts."
+            "Maximum backoff between attempts."
         ),
         .duration(
             "probe_interval",
             \.probeInterval,
             Interval.milliseconds(100)...Interval.seconds(3600),
-            "Between two messages that a node publishes to itself; one that is not heard within socket_timeout ends "
-                + "the connections."
+            """
+            How often a node sends itself a message through Redis. If it does not arrive within `socket_timeout`, the \
+            node reconnects.
+            """
         ),
         .integer(
             "stream_readers",
             \.streamReaders,
             1...16,
-            "Connections that wait in XREAD for messages of guaranteed rooms."
+            """
+            Connections that block in `XREAD` for guaranteed and retained rooms. Use more if a node has many thousands \
+            of them.
+            """
         ),
         .integer(
             "wait_replicas",
             \.waitReplicas,
             0...100,
-            "Replicas that must have a guaranteed message before it is acknowledged (WAIT); 0: the master's word is "
-                + "enough, and a failover may lose what it acknowledged last."
+            """
+            Redis replicas that must have a guaranteed message before it is acknowledged (`WAIT`). 0: do not wait, so \
+            a Redis failover may lose the most recently acknowledged messages.
+            """
         ),
         .duration(
             "wait_timeout",
             \.waitTimeout,
             Interval.milliseconds(1)...Interval.seconds(60),
-            "How long WAIT waits; a publish that too few replicas have is answered with an unknown outcome."
+            """
+            Timeout for `WAIT`. A publish that has reached too few replicas by then is reported as having an unknown \
+            outcome.
+            """
         ),
         .list(
             "replicas",
             \.replicas,
-            "host:port of servers that may take the place of url's, where no Sentinels name the master: the one among "
-                + "them all that is the master is used."
+            """
+            Without Sentinels: other servers that may become the master, as `host:port`. Nodes use whichever of these \
+            and `url` is the master.
+            """
         ),
         .list(
             "sentinels",
             \.sentinels,
-            "host:port of Sentinels, at least three, which name the master and its successor; empty: url names the "
-                + "server."
+            """
+            Sentinels that track the master, as `host:port`. List at least three. Empty: connect to the server in \
+            `url`.
+            """
         ),
-        .text("sentinel_master", \.sentinelMaster, limit: 255, "The master's name at the Sentinels."),
-        .secret("sentinel_password", \.sentinelPassword, "The Sentinels' own password; empty: none."),
+        .text("sentinel_master", \.sentinelMaster, limit: 255, "Name under which the Sentinels know the master."),
+        .secret("sentinel_password", \.sentinelPassword, "Password of the Sentinels themselves. Empty: none."),
         .text(
             "tls_ca_file",
             \.tlsAuthorities,
             limit: 4096,
             mayBeEmpty: true,
-            "Certificates (PEM) that a rediss:// server's must lead to; empty: the system's."
+            "PEM file with the CAs to trust for `rediss://`, which also applies to Sentinels. Empty: the system's CAs."
         ),
         .text(
             "tls_cert_file",
             \.tlsCertificate,
             limit: 4096,
             mayBeEmpty: true,
-            "This node's own certificate (PEM); empty: none."
+            "PEM file with this node's client certificate, if the server requires one. Empty: none."
         ),
-        .text("tls_key_file", \.tlsKey, limit: 4096, mayBeEmpty: true, "The key of tls_cert_file (PEM)."),
+        .text(
+            "tls_key_file",
+            \.tlsKey,
+            limit: 4096,
+            mayBeEmpty: true,
+            "PEM file with the private key for `tls_cert_file`."
+        ),
     ]
 
     // MARK: Parameters of the URL

@@ -5,15 +5,10 @@ extension ClusterConfiguration {
     /// have the role `anonymous`.
     package struct Role: Sendable, Equatable {
         package var name = ""
-        /// WebSockets of all clients with the role per node. 0: any number.
         package var connections = 0
-        /// WebSockets of one user per node. 0: as for everybody.
         package var connectionsPerUser = 0
-        /// Publications of one user per second and node. 0: as for everybody.
         package var publishesPerUser = 0
-        /// Publications of one address per second and node. 0: as for everybody.
         package var publishesPerAddress = 0
-        /// The counterparts for the whole cluster.
         package var clusterConnections = 0
         package var clusterConnectionsPerUser = 0
         package var clusterPublishesPerUser = 0
@@ -36,50 +31,49 @@ extension ClusterConfiguration.Role {
             \.name,
             limit: 64,
             required: true,
-            "A role of tokens, or \"anonymous\" for clients without a token. The metric role_connections counts them."
+            "The role as it appears in tokens, or `anonymous` for clients without a token."
         ),
         .integer(
             "connections",
             \.connections,
             0...1_000_000,
-            "WebSockets of all clients with the role per node; 0: any number."
+            "Maximum WebSockets of all clients with this role, on each node. 0: unlimited."
         ),
         .integer(
             "connections_per_user",
             \.connectionsPerUser,
             0...1_000_000,
-            "Takes the place of limits.connections_per_user; 0: that one holds. The largest of a user's roles counts. "
-                + "Clients without a name are no users."
+            "Overrides `limits.connections_per_user`, unless it is 0."
         ),
         .integer(
             "publishes_per_user",
             \.publishesPerUser,
             0...1_000_000,
-            "Takes the place of limits.publishes_per_user in the same way."
+            "Overrides `limits.publishes_per_user`, unless it is 0."
         ),
         .integer(
             "cluster_connections",
             \.clusterConnections,
             0...100_000_000,
-            "WebSockets of all clients with the role in the whole cluster; 0: any number."
+            "Cluster-wide quota of WebSockets for all clients with this role (docs/operations/quotas.md). 0: unlimited."
         ),
         .integer(
             "publishes_per_address",
             \.publishesPerAddress,
             0...1_000_000,
-            "Overrides limits.publishes_per_address, unless it is 0."
+            "Overrides `limits.publishes_per_address`, unless it is 0."
         ),
         .integer(
             "cluster_connections_per_user",
             \.clusterConnectionsPerUser,
             0...1_000_000,
-            "Overrides limits.cluster_connections_per_user, unless it is 0."
+            "Overrides `limits.cluster_connections_per_user`, unless it is 0."
         ),
         .integer(
             "cluster_publishes_per_user",
             \.clusterPublishesPerUser,
             0...1_000_000,
-            "Overrides limits.cluster_publishes_per_user, unless it is 0."
+            "Overrides `limits.cluster_publishes_per_user`, unless it is 0."
         ),
     ]
 }

@@ -1,16 +1,11 @@
 extension ClusterConfiguration {
     /// `[tls]`: TLS for clients, on the ports for WebSocket, HTTP and Redis clients.
     package struct TLS: Sendable, Equatable {
-        /// Paths of PEM files. Empty: clients cannot use TLS.
         package var certificates: [String] = []
-        /// The keys of the certificates, in the same order.
         package var keys: [String] = []
-        /// Clients must show a certificate that these authorities have signed. Empty: they need none.
         package var clientAuthorities = ""
         package var clientCertificates = ClientCertificates.required
-        /// Clients of other machines may not do without TLS.
         package var isRequired = false
-        /// A proxy or the network encrypts instead, so `auth.default_access = "deny"` does not insist on TLS.
         package var allowsPlaintext = false
 
         /// Whether clients that use TLS have to show a certificate, if there are `clientAuthorities`.
@@ -29,33 +24,39 @@ extension ClusterConfiguration.TLS {
         .list(
             "certificates",
             \.certificates,
-            "Files (PEM) with the certificates that clients see, each followed by those between it and its authority. "
-                + "Clients that name a host get the one for it. Read again when they change. Empty: no TLS for clients."
+            """
+            PEM files, each with a server certificate followed by its intermediates. Clients that send a host name \
+            (SNI) get the matching certificate, and others the first. The files are reloaded when they change. Empty: \
+            no TLS for clients.
+            """
         ),
-        .list("keys", \.keys, "Files (PEM) with the keys of the certificates, in the same order."),
+        .list("keys", \.keys, "PEM files with the private keys for `certificates`, in the same order."),
         .text(
             "client_ca",
             \.clientAuthorities,
             limit: 4096,
             mayBeEmpty: true,
-            "File (PEM) with authorities: clients that use TLS must show a certificate of theirs. Empty: they need "
-                + "none."
+            """
+            PEM file with certificate authorities (CAs) for mTLS: TLS clients must present a certificate signed by one \
+            of them. Empty: no client certificates.
+            """
         ),
         .choice(
             "client_certificates",
             \.clientCertificates,
-            "With client_ca: whether clients that use TLS need a certificate. optional: they may also show none."
+            """
+            With `client_ca`: `optional` also admits TLS clients without a certificate, for example while you roll \
+            certificates out.
+            """
         ),
-        .boolean(
-            "required",
-            \.isRequired,
-            "Refuse clients of other machines that do not use TLS. Otherwise the same ports serve both."
-        ),
+        .boolean("required", \.isRequired, "Reject plaintext clients from other machines."),
         .boolean(
             "allow_plaintext",
             \.allowsPlaintext,
-            "With auth.default_access = \"deny\": start without tls.required and admin.tls, e.g. behind a proxy that "
-                + "terminates TLS."
+            """
+            With `auth.default_access = "deny"`: start without `tls.required` and `admin.tls`, for example behind a \
+            proxy that terminates TLS.
+            """
         ),
     ]
 }

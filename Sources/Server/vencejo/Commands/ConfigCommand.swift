@@ -73,6 +73,6 @@ struct ConfigCommand: AsyncParsableCommand {
             abstract: "Print every setting with its allowed values and default, as Markdown."
         )
 
-        func run() async throws { Output.line(ClusterConfiguration.settingsReference) }
+        func run() async throws { Output.line(SettingsReference.markdown) }
     }
 }

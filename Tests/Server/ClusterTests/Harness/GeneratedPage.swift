@@ -1,0 +1,34 @@
+import Checkout
+import Foundation
+import Testing
+
+/// A page in docs/reference that is generated from its first `##` heading on. The introduction is edited in place.
+struct GeneratedPage {
+    private let file: URL
+
+    init(_ name: String) { file = URL(filePath: "\(Checkout.root)/docs/reference/\(name)") }
+
+    /// Turns paths such as `docs/web/presence.md`, which suit a terminal, into links.
+    static func linkingPages(in text: String) -> String {
+        text.replacing(#/docs/([a-z-]+/[a-z-]+\.md(?:#[a-z-]+)?)/#) { "[\($0.output.1)](../\($0.output.1))" }
+    }
+
+    /// Fails the test if the page is stale. With `VENCEJO_UPDATE_DOCS` set, rewrites the page instead.
+    func check(against sections: String) throws {
+        let text = try String(contentsOf: file, encoding: .utf8)
+        let start = text.range(of: "\n## ")?.lowerBound ?? text.endIndex
+        let wanted = text[..<start] + sections
+        if text != wanted, ProcessInfo.processInfo.environment["VENCEJO_UPDATE_DOCS"] != nil {
+            return try wanted.write(to: file, atomically: true, encoding: .utf8)
+        }
+        guard text != wanted else { return }
+        let changes = wanted.components(separatedBy: "\n").difference(from: text.components(separatedBy: "\n"))
+        let lines = changes.prefix(20).map { change in
+            switch change {
+            case .insert(_, let line, _): "+ " + line
+            case .remove(_, let line, _): "- " + line
+            }
+        }
+        Issue.record("Run this test with VENCEJO_UPDATE_DOCS=1 to write the page:\n\(lines.joined(separator: "\n"))")
+    }
+}
