@@ -6,7 +6,7 @@ import TOML
 import Testing
 
 @Suite struct RobustnessTests {
-    private static let sample = URL(filePath: Checkout.root + "/cluster.toml")
+    private static let sample = URL(filePath: Checkout.root + "/docs/examples/cluster.toml")
 
     /// Has the forms that `cluster.toml` does not use.
     private static let forms = """

@@ -6,7 +6,7 @@ import Testing
 
 /// The file that the package ships.
 enum SampleFile {
-    static let path = Checkout.root + "/cluster.toml"
+    static let path = Checkout.root + "/docs/examples/cluster.toml"
 
     static func text() throws -> String { try String(contentsOfFile: path, encoding: .utf8) }
 

@@ -168,7 +168,7 @@ extension RealProcesses {
 
         @Test("the shipped cluster.toml is valid and gives the namespaces their classes")
         func shipped() async throws {
-            let path = Checkout.root + "/cluster.toml"
+            let path = Checkout.root + "/docs/examples/cluster.toml"
             let result = try await Executable.run(["config", "check", "--config", path])
             #expect(result.exit == .code(0), "\(result.lines)")
             let production = try await Executable.run(["config", "check", "--production", "--config", path])
