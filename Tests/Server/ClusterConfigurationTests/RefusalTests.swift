@@ -43,7 +43,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
                 "host = \"127.0.0.1\"", "host = \"[::1]\"",
                 "node[0].host = \"[::1]\": must be an address without brackets"
             ),
-            ("# bind = \"\"", "bind = \"eth 0\"", "node[0].bind = \"eth 0\": must be a host name or an IP address"),
+            ("zone = \"a\"", "bind = \"eth 0\"", "node[0].bind = \"eth 0\": must be a host name or an IP address"),
             (
                 "class = \"guaranteed\"", "class = \"exactly_once\"",
                 "].class = \"exactly_once\": must be one of \"best_e"
@@ -69,15 +69,15 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
             ("spread = 0.4", "spread = 2", "drain.spread = 2: must be 0.0...1.0"),
             ("budget = \"30s\"", "budget = \"2h\"", "drain.budget = \"2h\": must be 0s (at once) or 100ms...1h"),
             ("redirect_above = 0.0", "redirect_above = -0.5", "limits.redirect_above = -0.5: must be 0.0...1.0"),
-            ("# token_cookie = \"\"", "token_cookie = \"session\"", "auth.origins: missing; with auth.token_cookie"),
+            ("origins = []", "token_cookie = \"session\"", "auth.origins: missing; with auth.token_cookie"),
             ("stage = \"connect\"", "stage = \"upgrade\"", "auth.stage = \"upgrade\": needs auth.token_secret"),
             ("sync = \"always\"", "sync = \"often\"", "log.sync = \"often\": must be one of \"always\", \"everysec\""),
             ("sync = \"always\"", "sync_guaranteed = \"always\"", "log.sync_guaranteed: unknown key"),
             (
-                "# force_push_join_leave = false", "force_push_join_leave = true",
+                "priority = \"normal\"", "force_push_join_leave = true",
                 "namespace[prefix \"\"].force_push_join_leave: needs join_leave = true"
             ),
-            ("# compression = false", "history = 3", ".history: unknown key"),
+            ("priority = \"normal\"", "history = 3", ".history: unknown key"),
             ("ack_window = 256", "ack_timeout = \"30s\"", "limits.ack_timeout: unknown key"),
             (
                 "broadcast_room = \"ws_broadcast\"", "accept_rate = 1",
@@ -88,7 +88,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
                 "gateway.broadcast_room = \"ws_broadcast\": must be at most"
             ),
             (
-                "# max_message_size = 0", "max_message_size = \"65KiB\"",
+                "priority = \"normal\"", "max_message_size = \"65KiB\"",
                 "max_message_size = \"65KiB\": must be at most lim"
             ),
             (
@@ -285,9 +285,9 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
 
     @Test("a role that nobody can have is warned of: this version verifies no tokens")
     func unknownRoles() throws {
-        let meant = try SampleFile.load(replacing: "# subscribe_roles = []", with: "subscribe_roles = [\"operator\"]")
+        let meant = try SampleFile.load(replacing: "priority = \"normal\"", with: "subscribe_roles = [\"operator\"]")
         #expect(meant.warnings.contains { $0.hasPrefix("namespace[prefix \"\"].subscribe_roles: ") })
-        let open = try SampleFile.load(replacing: "# publish_roles = []", with: "publish_roles = [\"anonymous\"]")
+        let open = try SampleFile.load(replacing: "priority = \"normal\"", with: "publish_roles = [\"anonymous\"]")
         #expect(!open.warnings.contains { $0.contains("_roles") })
     }
 

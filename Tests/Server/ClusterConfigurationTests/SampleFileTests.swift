@@ -4,7 +4,7 @@ import Foundation
 import Primitives
 import Testing
 
-/// The file that the package ships.
+/// The full example configuration.
 enum SampleFile {
     static let path = Checkout.root + "/docs/examples/cluster.toml"
 
@@ -48,7 +48,7 @@ enum SampleFile {
         #expect(again.differences(from: sample) == ["cluster.secret", "redis.url"], "only secrets are left out")
     }
 
-    @Test("the shipped file describes three loopback nodes")
+    @Test("the example describes three loopback nodes")
     func threeNodes() throws {
         let configuration = try SampleFile.load()
         #expect(configuration.cluster.mode == .cluster)
@@ -74,7 +74,7 @@ enum SampleFile {
         #expect(older.auth.apiErrorMode == .transport)
     }
 
-    @Test("the shipped namespaces have the classes and priorities of the three domains")
+    @Test("the example's namespaces have the classes and priorities of the three domains")
     func namespaces() throws {
         let configuration = try SampleFile.load()
         func policy(_ room: String) -> ClusterConfiguration.Namespace { configuration.namespace(for: Array(room.utf8)) }
@@ -109,43 +109,17 @@ enum SampleFile {
         }
     }
 
-    @Test("the shipped file mentions every setting, with a comment, and states its default where it must")
-    func everySetting() throws {
-        let lines = try SampleFile.text().split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
-        #expect(ClusterConfiguration.settings.count > 80)
-        for setting in ClusterConfiguration.settings {
-            var parts = setting.keyPath.split(separator: ".").map(String.init)
-            let section = parts.removeFirst().replacing("[]", with: "")
-            if parts.first == "<name>" { parts.removeFirst() }
-            let key = parts[0]
-            var current = ""
-            var found = false
-            var commented = false
-            for line in lines {
-                if line.hasPrefix("# [[") {
-                    current = line.filter { !"#[] ".contains($0) }
-                } else if line.hasPrefix("[") {
-                    let name = line.prefix { $0 != "#" }.filter { !"[] ".contains($0) }
-                    current = String(name.split(separator: ".")[0])
-                    commented = section == "heartbeat"
-                } else if line.hasPrefix("# \(key) =") || line.hasPrefix("\(key) =") {
-                    guard current == section else { continue }
-                    if parts.count > 1, !line.contains("\(parts[1]) =") { continue }
-                    found = commented
-                    break
-                } else if line.isEmpty {
-                    commented = false
-                } else if line.hasPrefix("#") {
-                    commented = true
-                }
-            }
-            #expect(found, "\(setting.keyPath) has no commented line in cluster.toml")
-            #expect(!setting.documentation.isEmpty)
-            #expect(!setting.allowed.isEmpty)
-        }
+    @Test("the starter file is short, and only lacks the example's extra namespaces, role and key category")
+    func starter() throws {
+        let text = try Checkout.text("cluster.toml")
+        #expect(text.count { $0 == "\n" } <= 70)
+        let starter = try ClusterConfiguration.load(text: text, path: "cluster.toml", environment: [:])
+        let example = try SampleFile.load()
+        #expect(starter.differences(from: example) == ["namespace", "key_category", "role"])
+        #expect(starter.namespaces == example.namespaces.filter { ["", "ws_broadcast"].contains($0.prefix) })
     }
 
-    @Test("values that the shipped file states outside nodes, namespaces and heartbeats are defaults, but for one")
+    @Test("values that the example states outside nodes, namespaces and heartbeats are defaults, but for one")
     func defaults() throws {
         var shipped = try SampleFile.load()
         // See `apiErrors`.
@@ -163,19 +137,6 @@ enum SampleFile {
         #expect(shipped.gossip == initial.gossip)
         #expect(shipped.slo == initial.slo)
         #expect(shipped.redis == initial.redis)
-    }
-
-    @Test("the commented lines of the shipped file state the defaults of nodes and namespaces")
-    func commentedDefaults() throws {
-        let text = try SampleFile.text()
-        for setting in ClusterConfiguration.settings where setting.keyPath.contains("[]") {
-            let key = try #require(setting.keyPath.split(separator: ".").last)
-            guard let value = setting.defaultValue, !setting.keyPath.contains("retention"),
-                text.contains("\n# \(key) =")
-            else { continue }
-            #expect(text.contains("\n# \(key) = \(value)\n"), "\(setting.keyPath) has the default \(value)")
-        }
-        #expect(text.contains("# retention = { time = \"24h\", count = 100_000, bytes = \"64MiB\" }"))
     }
 
     @Test("an origin that no page can have is named at the start")

@@ -166,7 +166,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("the shipped cluster.toml is valid and gives the namespaces their classes")
+        @Test("the example cluster.toml is valid and gives the namespaces their classes")
         func shipped() async throws {
             let path = Checkout.root + "/docs/examples/cluster.toml"
             let result = try await Executable.run(["config", "check", "--config", path])

@@ -28,19 +28,21 @@ extension RealProcesses {
                 )
                 #expect(made.exit == .code(0), "\(made.lines)")
                 let tarball = try #require(made.lines.first { $0.hasSuffix(".tar.gz") })
-                try await Self.unpack("/usr/bin/tar", ["-xzf", tarball, "-C", packages])
+                try await Self.run("/usr/bin/tar", ["-xzf", tarball, "-C", packages])
                 let folder = String(tarball.dropLast(".tar.gz".count))
                 try await Self.tryOut(folder + "/vencejo", cluster.configurationPath)
+                let files = try FileManager.default.contentsOfDirectory(atPath: folder)
+                #expect(files.filter { $0.hasPrefix("cluster.toml") } == ["cluster.toml.sample"])
                 let unit = try String(contentsOfFile: folder + "/vencejo@.service", encoding: .utf8)
                 #expect(unit.hasPrefix("[Unit]\n") && unit.contains("\nExecStart=/usr/local/bin/vencejo serve "))
 
                 guard let dpkg = installed("dpkg-deb") else { return }
                 let package = try #require(made.lines.first { $0.hasSuffix(".deb") })
                 let root = packages + "/root"
-                try await Self.unpack(dpkg, ["--extract", package, root])
+                try await Self.run(dpkg, ["--extract", package, root])
                 let check = try await Executable.run(
                     root + "/usr/bin/vencejo",
-                    ["config", "check", "--config", root + "/etc/vencejo/cluster.toml"]
+                    ["config", "check", "--config", root + "/usr/share/vencejo/cluster.toml"]
                 )
                 #expect(check.exit == .code(0), "\(check.lines)")
                 let installedUnit = root + "/usr/lib/systemd/system/vencejo@.service"
@@ -49,15 +51,52 @@ extension RealProcesses {
                 for library in ["libc6 (>= ", "liblz4-1", "libssl3"] {
                     #expect(depends.contains(library), "\(depends)")
                 }
+                try await Self.checkConfigurationSurvives(installing: package, in: packages)
             }
         }
 
-        private static func unpack(_ program: String, _ arguments: [String]) async throws {
+        /// Installs the package into a scratch root: fresh, and over a release that had the full example as a conffile.
+        private static func checkConfigurationSurvives(installing package: String, in directory: String) async throws {
+            func write(_ text: String, to path: String) throws {
+                let file = URL(filePath: directory + path)
+                let folder = file.deletingLastPathComponent()
+                try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
+                try text.write(to: file, atomically: true, encoding: .utf8)
+            }
+            let (root, path) = (directory + "/system", "/etc/vencejo/cluster.toml")
+            func configuration() -> String? { try? String(contentsOfFile: root + path, encoding: .utf8) }
+            // Nobody answers a prompt, so one would fail the test.
+            func dpkg(_ arguments: String...) async throws {
+                let options = ["--root", root, "--log=/dev/null", "--force-script-chrootless,not-root,depends,bad-path"]
+                try await run("/usr/bin/dpkg", options + arguments)
+            }
+            let example = try Checkout.text("docs/examples/cluster.toml")
+            try write(example, to: "/old" + path)
+            try write(path + "\n", to: "/old/DEBIAN/conffiles")
+            try write("Package: vencejo\nVersion: 0.3.0\nArchitecture: all\n", to: "/old/DEBIAN/control")
+            try await run("/usr/bin/dpkg-deb", ["--nocheck", "--build", directory + "/old", directory + "/old.deb"])
+            try write("", to: "/system/var/lib/dpkg/status")
+            try write("vencejo:x:999:999:::\n", to: "/system/etc/passwd")
+
+            for text in [example, example + "# edited\n"] {
+                try await dpkg("--install", directory + "/old.deb")
+                try write(text, to: "/system" + path)
+                try await dpkg("--install", package)
+                #expect(configuration() == text)
+                try await dpkg("--purge", "vencejo")
+            }
+            try await dpkg("--install", package)
+            #expect(try configuration() == Checkout.text("cluster.toml"))
+            try await dpkg("--purge", "vencejo")
+            #expect(configuration() == nil)
+        }
+
+        private static func run(_ program: String, _ arguments: [String]) async throws {
             let result = try await Executable.run(program, arguments)
             #expect(result.exit == .code(0), "\(result.lines)")
         }
 
-        /// Runs a cluster by the program, and publishes to it.
+        /// Runs a cluster with the program, and publishes to it.
         private static func tryOut(_ program: String, _ configuration: String) async throws {
             let lines = Lines()
             let running = try ChildProcess.start(
