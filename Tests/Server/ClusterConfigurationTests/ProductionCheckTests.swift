@@ -84,6 +84,12 @@ import Testing
         #expect(["10.0.0.0/8", "192.0.2.0/28", "::1"].flatMap(trusting) == [])
     }
 
+    @Test("trusting the whole internet as a proxy is reported without auth.user_header, too")
+    func wideProxies() {
+        let open = configuration { $0.gateway.trustedProxies = ["10.0.0.0/8", "0.0.0.0/0"] }
+        #expect(open.listenerOpenings.map(\.key) == ["gateway.trusted_proxies"])
+    }
+
     @Test("backends on other machines need TLS")
     func backends() {
         func keys(_ url: String) -> [String] {

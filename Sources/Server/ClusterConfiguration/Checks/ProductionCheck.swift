@@ -74,11 +74,12 @@ extension ClusterConfiguration {
         if !auth.tokenKeys.isEmpty, auth.tokenIssuer.isEmpty {
             add("auth.token_issuer", "tokens of every issuer that shares auth.token_keys are accepted. Set it")
         }
-        for network in gateway.trustedProxies where !auth.userHeader.isEmpty && Self.hasStrangers(network: network) {
-            add(
-                "gateway.trusted_proxies",
-                "anybody in \(network) can be any user through auth.user_header. List only your proxies"
-            )
+        let harm =
+            auth.userHeader.isEmpty
+            ? "forge their address, evading per-address limits and misleading the audit log"
+            : "impersonate any user through auth.user_header"
+        for network in gateway.trustedProxies where Self.hasStrangers(network: network) {
+            add("gateway.trusted_proxies", "anybody in \(network) can \(harm). List only your proxies")
         }
         return openings
     }
