@@ -12,7 +12,7 @@ import Testing
         configuration.cluster.secret = Secret("0123456789abcdef")
         configuration.auth.tokenSecret = Secret("0123456789abcdef")
         configuration.auth.origins = ["https://example.org"]
-        configuration.auth.apiKey = Secret("0123456789abcdef")
+        configuration.auth.apiKey = Secret("fedcba9876543210")
         configuration.resp.password = Secret("0123456789abcdef")
         configuration.admin.password = Secret("0123456789abcdef")
         configuration.tls.isRequired = true
@@ -88,6 +88,12 @@ import Testing
     func wideProxies() {
         let open = configuration { $0.gateway.trustedProxies = ["10.0.0.0/8", "0.0.0.0/0"] }
         #expect(open.listenerOpenings.map(\.key) == ["gateway.trusted_proxies"])
+    }
+
+    @Test("an API key that also signs tokens is reported")
+    func reusedSigningKey() {
+        let open = configuration { $0.auth.apiKey = $0.auth.tokenSecret }
+        #expect(open.listenerOpenings.map(\.key) == ["auth.api_key"])
     }
 
     @Test("backends on other machines need TLS")

@@ -108,6 +108,10 @@ extension ClusterConfiguration {
     }
 
     private var apiOpenings: [Opening] {
+        if !auth.apiKey.isEmpty, auth.apiKey == auth.tokenSecret {
+            let advice = "it equals auth.token_secret, so anybody who sees an API request can sign tokens. Change it"
+            return [Opening("auth.api_key", advice)]
+        }
         guard auth.apiKey.isEmpty else { return guessing("auth.api_key", auth.apiKey, "publish to every room") }
         let advice = "programs on a node's machine may publish, and so may the clients of a proxy there"
         return [Opening("auth.api_key", advice)]

@@ -24,7 +24,7 @@ import Testing
         var environment = ["VENCEJO_AUTH_ORIGINS": "https://example.org"]
         let text = denies ? "auth.default_access = 'deny'\n" + text : text
         for name in ["CLUSTER_SECRET", "AUTH_TOKEN_SECRET", "AUTH_API_KEY", "RESP_PASSWORD", "ADMIN_PASSWORD"] {
-            environment["VENCEJO_" + name] = "0123456789abcdef"
+            environment["VENCEJO_" + name] = "0123456789abcdef" + name
         }
         let node = "node = [{ id = 'a', data_dir = 'd' }]\n"
         return try ClusterConfiguration.load(text: node + text, path: "c", environment: environment)
