@@ -18,7 +18,7 @@ package struct ProductionReport {
     /// What strangers can do. The check fails if there is anything.
     package var openings: [Finding] {
         let special = Dictionary(grouping: specialRooms) { configuration.namespace(for: $0.name.utf8).prefix }
-        return configuration.listenerOpenings
+        return configuration.listenerOpenings + configuration.namespaces.compactMap(deadLetterLeak)
             + configuration.namespaces.flatMap { namespace in
                 [Action.read, .publish].compactMap { opening($0, namespace, special[namespace.prefix] ?? []) }
             }
@@ -50,6 +50,26 @@ package struct ProductionReport {
             add("admin.room_metrics", "/metrics names the largest rooms without a password. Set it to 0")
         }
         return findings
+    }
+
+    /// Dead letters follow the permissions of the room that they go to, which may belong to another tenant. A room
+    /// under the namespace's own prefix is assumed to be its tenant's, and `opening` reports one that needs no role.
+    private func deadLetterLeak(from namespace: Namespace) -> Finding? {
+        let room = namespace.deadLetterRoom
+        func mayRead(_ room: String, roles: [String]) -> Bool {
+            access.explain(Identity(provenUser: "\0", roles: roles), .read, room).isAllowed
+        }
+        let isUnderOwnPrefix = !namespace.prefix.isEmpty && namespace.governs(room.utf8)
+        guard !room.isEmpty, !isUnderOwnPrefix, !mayRead(room, roles: []) else { return nil }
+        let outsiders = configuration.namespace(for: room.utf8).subscribeRoles.filter { role in
+            mayRead(room, roles: [role]) && !mayRead(ProductionReport.room(in: namespace), roles: [role])
+        }
+        guard !outsiders.isEmpty else { return nil }
+        return Finding(
+            "\(namespace.keyPath).dead_letter_room",
+            "the roles \(outsiders) may not read this namespace, but can read its dead letters in "
+                + "\(SettingText.quote(room)). Choose a room in this namespace"
+        )
     }
 
     private func opening(

@@ -91,4 +91,23 @@ import Testing
             #expect(answer.isAllowed == isAllowed && answer.rule.hasSuffix(rule), "\(answer)")
         }
     }
+
+    @Test("a dead-letter room that another tenant can read is reported")
+    func deadLetters() throws {
+        func findings(room: String) throws -> [String] {
+            let text = """
+                namespace = [
+                    { prefix = 'acme:', subscribe_roles = ['acme'], ack_timeout = '1s', dead_letter_room = '\(room)' },
+                    { prefix = 'acme:ops:', subscribe_roles = ['acme-ops'] },
+                    { prefix = 'failed:acme', subscribe_roles = ['acme'] },
+                    { prefix = 'globex:', subscribe_roles = ['globex'] },
+                ]
+                """
+            return ProductionReport(try load(text, denies: true)).openings.map(\.key)
+        }
+        #expect(try findings(room: "globex:failed") == [#"namespace[prefix "acme:"].dead_letter_room"#])
+        for room in ["acme:failed", "acme:ops:failed", "failed:acme", "closed"] {
+            #expect(try findings(room: room) == [], "\(room)")
+        }
+    }
 }
