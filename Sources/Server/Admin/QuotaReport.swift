@@ -8,14 +8,18 @@ package struct QuotaReport: Codable, Sendable {
         package let name: String
         /// Connections, or publications in the last second.
         package let used: Int
-        /// Nil for a user, whose limit depends on the roles in each token.
+        /// For a user: the limit that applies unless a role overrides it, or nil if there is none.
         package let limit: Int?
+        /// For a user: the overrides, by role. Roles come with each token, so a node cannot tell which of them apply to
+        /// connections elsewhere. Nil in other rows, and from older versions.
+        package let roleLimits: [String: Int]?
 
-        package init(_ key: QuotaKey, used: Int, limit: Int?) {
+        package init(_ key: QuotaKey, used: Int, limit: Int?, roleLimits: [String: Int]? = nil) {
             kind = key.kind.label
             name = String(decoding: key.name, as: UTF8.self)
             self.used = used
             self.limit = limit
+            self.roleLimits = roleLimits
         }
     }
 

@@ -30,6 +30,7 @@ final class ClusterQuotas: ClusterQuota {
     private static let listedUsers = 20
 
     private let connectionsPerUser: Int
+    private let connectionsPerUserByRole: [String: Int]
     private let publishesPerUser: Int
     private let roles: RoleLimits
     /// The quotas of roles and namespaces that have one.
@@ -41,6 +42,8 @@ final class ClusterQuotas: ClusterQuota {
     init?(_ configuration: ClusterConfiguration) {
         guard !configuration.clusterQuotaKeys.isEmpty else { return nil }
         connectionsPerUser = configuration.limits.clusterConnectionsPerUser
+        let overrides = configuration.roles.map { ($0.name, $0.clusterConnectionsPerUser) }.filter { $0.1 > 0 }
+        connectionsPerUserByRole = Dictionary(overrides, uniquingKeysWith: max)
         publishesPerUser = configuration.limits.clusterPublishesPerUser
         var (rows, limits) = ([String: RoleLimits.Row](), [QuotaKey: Int]())
         for role in configuration.roles {
@@ -139,9 +142,14 @@ final class ClusterQuotas: ClusterQuota {
         // A copy, so that no shard waits while the users are sorted.
         let ledger = ledger.withLock { $0 }
         if let name, case let key = QuotaKey(.userConnections, Array(name.utf8)) {
-            return [QuotaReport.Row(key, used: ledger.connections(of: key), limit: nil)]
+            return [userRow(key, used: ledger.connections(of: key))]
         }
         let users = ledger.allConnections.filter { $0.key.kind == .userConnections }.sorted { $0.value > $1.value }
-        return users.prefix(ClusterQuotas.listedUsers).map { QuotaReport.Row($0.key, used: $0.value, limit: nil) }
+        return users.prefix(ClusterQuotas.listedUsers).map { userRow($0.key, used: $0.value) }
+    }
+
+    private func userRow(_ key: QuotaKey, used: Int) -> QuotaReport.Row {
+        let limit = connectionsPerUser > 0 ? connectionsPerUser : nil
+        return QuotaReport.Row(key, used: used, limit: limit, roleLimits: connectionsPerUserByRole)
     }
 }

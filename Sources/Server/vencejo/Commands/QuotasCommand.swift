@@ -38,8 +38,16 @@ struct QuotasCommand: AsyncParsableCommand {
         guard !report.quotas.isEmpty else { return ["no cluster-wide quota is in use"] }
         // Quoting shows the empty prefix, and escapes control characters in the names of users.
         let rows = report.quotas.map {
-            [$0.kind, $0.name.debugDescription, "\($0.used)", $0.limit?.description ?? "-"]
+            [$0.kind, $0.name.debugDescription, "\($0.used)", limit(of: $0)]
         }
         return TextTable.format([["QUOTA", "NAME", "USED", "LIMIT"]] + rows, right: [2, 3])
+    }
+
+    /// For example `20`, or `20 (staff: 100)` if a role overrides the limit per user.
+    private static func limit(of row: QuotaReport.Row) -> String {
+        guard let roleLimits = row.roleLimits else { return row.limit?.description ?? "-" }
+        let general = row.limit?.description ?? "unlimited"
+        let overrides = roleLimits.map { "\($0.key): \($0.value)" }.sorted().joined(separator: ", ")
+        return overrides.isEmpty ? general : "\(general) (\(overrides))"
     }
 }

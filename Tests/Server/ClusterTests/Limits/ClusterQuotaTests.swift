@@ -94,5 +94,16 @@ extension RealProcesses {
                 #expect(shown.contains("namespace_connections") && shown.contains("clients of n1 are not counted"))
             }
         }
+
+        @Test("vencejo quotas shows a user's limit, and the roles that override it")
+        func userLimit() async throws {
+            let sections = ClusterQuotaTests.quotas + "\n[[role]]\nname = 'staff'\ncluster_connections_per_user = 9"
+            try await ProcessCluster.run(.init(nodes: 1, mode: "standalone", sections: sections)) { cluster in
+                try await cluster.startAndAwaitReady()
+                let shown = try await Executable.run(["quotas", "--user", "ann", "--config", cluster.configurationPath])
+                let row = try #require(shown.lines.first { $0.hasPrefix("user_connections") })
+                #expect(row.contains(" 2 (staff: 9)"))
+            }
+        }
     }
 }
