@@ -11,7 +11,7 @@ struct StatusCommand: AsyncParsableCommand {
         discussion: """
             Works on every machine where one node answers: it asks the others. Exit code 0 when all members of the \
             cluster answer and every partition has all of its copies, and equal ones, so that a node may be stopped \
-            or replaced; 1 otherwise, and also while full disks refuse writes.
+            or replaced; 1 otherwise, and also while full disks refuse writes or every node is drained.
             """
     )
 
@@ -36,6 +36,7 @@ struct StatusCommand: AsyncParsableCommand {
         }
         guard ClusterSurvey.isWhole(answers), !answers.contains(where: { $0.report?.health?.hasFullDisks == true })
         else { throw ExitCode.failure }
+        if ClusterSurvey.isFullyDrained(answers) { throw ExitCode.failure }
     }
 
     private func printReport(_ configuration: ClusterConfiguration, _ answers: [ClusterSurvey.Answer]) {
@@ -68,6 +69,9 @@ struct StatusCommand: AsyncParsableCommand {
         if let health = ClusterSurvey.worst(reports), !health.healthy {
             Output.line("\nThe cluster is not whole: \(health.reason)")
             if health.missingCopies ?? 0 > 0 { Output.line("Do not stop or replace another node until it is.") }
+        }
+        if ClusterSurvey.isFullyDrained(answers) {
+            Output.line("\nNo node accepts clients: all are drained or draining. Run `vencejo undrain <node>`.")
         }
         let clusters = ClusterSurvey.clusters(reports)
         if clusters.count > 1 {
@@ -163,6 +167,11 @@ struct ClusterSurvey {
             }
             return report.health?.missingCopies.map { $0 == 0 } ?? report.ready
         }
+    }
+
+    /// True if drains have left no node for clients, even though every replica may be in place.
+    static func isFullyDrained(_ answers: [Answer]) -> Bool {
+        !answers.isEmpty && answers.allSatisfy { $0.report?.drain != nil }
     }
 
     /// The ids of the clusters that the nodes belong to, sorted. There should be one.
