@@ -264,6 +264,9 @@ package struct StatusReport: Codable, Sendable {
     package var partitions: [Partition]
     package var events: [Event]
     package var warnings: [String]
+    /// Those of `warnings` that are to be expected on a local trial cluster. `vencejo status` shows them on request.
+    /// Nil from older versions, and in Redis mode.
+    package var advice: [String]?
     /// Nil in cluster mode, unless Redis is enabled there.
     package var redis: RedisReport?
     /// Nil in Redis mode, in which no node owns partitions.

@@ -153,6 +153,7 @@ package struct NodeReport: NodeReporting {
             return !peer.isUp ? "down" : peer.isSuspected ? "suspected" : "up"
         }
         let connections = reports.sum(\.gateway.activeConnections)
+        let time = WallClock.now()
         var report = StatusReport(
             node: node.name,
             mode: configuration.mode.rawValue,
@@ -208,7 +209,7 @@ package struct NodeReport: NodeReporting {
                 return row
             },
             events: node.events.latest(200).map { StatusReport.Event(time: $0.time, kind: $0.kind, text: $0.text) },
-            warnings: NodeWarnings.now(configuration, members: members, directory: node.storage.directory)
+            warnings: NodeWarnings.now(configuration, members: members, directory: node.storage.directory, at: time)
                 + node.agreement.warnings + NodeWarnings.blocked(messages: reports.sum(\.broker.blockedMessages))
                 + node.setup.expiryWarnings
         )
@@ -221,6 +222,14 @@ package struct NodeReport: NodeReporting {
             let isFull = reports.contains { $0.broker.disk == .full }
             report.diskProblem = node.disk.isGone ? "lost" : isFull ? "full" : "slow"
         }
+        let advice = NodeWarnings.trialAdvice(
+            configuration,
+            members: members,
+            directory: node.storage.directory,
+            connections: connections + reports.sum(\.resp.clients),
+            at: time
+        )
+        report.advice = report.warnings.filter { advice.contains($0) }
         report.clusterID = node.storage.directory.record.cluster?.description
         report.health = NodeReport.health(
             reports.map(\.broker),

@@ -123,4 +123,25 @@ package enum NodeWarnings {
         }
         return warnings + [descriptors(configuration), directory.warning].compactMap { $0 }
     }
+
+    /// Those of the warnings at `time` that say nothing more than that this is a trial: a cluster that only its own
+    /// machine can reach is usually new, has no redundancy, and runs with a shell's limit of open files.
+    static func trialAdvice(
+        _ configuration: ClusterConfiguration,
+        members: [ClusterNode],
+        directory: NodeDirectory,
+        connections: Int,
+        at time: Timestamp
+    ) -> [String] {
+        guard configuration.nodes.allSatisfy(\.isLoopback),
+            members.allSatisfy({ ClusterConfiguration.Node.isLoopback($0.host) })
+        else { return [] }
+        var advice = [newCluster(configuration, directory, at: time)]
+        // The limit is a real problem once clients approach it.
+        if UInt64(clamping: connections) < DescriptorLimit.raise().soft / 2 {
+            advice.append(descriptors(configuration))
+        }
+        let topology = configuration.clusterWarnings(of: members.map { ($0.host, $0.zone) })
+        return advice.compactMap { $0 } + (configuration.mode == .cluster ? topology : [])
+    }
 }

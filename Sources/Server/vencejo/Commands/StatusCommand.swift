@@ -21,6 +21,9 @@ struct StatusCommand: AsyncParsableCommand {
     @Flag(name: .long, help: "Also what happened lately: take-overs, suspicions, losses of quorum.")
     var events = false
 
+    @Flag(name: .long, help: "On a local cluster, also show the warnings that only matter in production.")
+    var advice = false
+
     @OptionGroup var configurationOptions: ConfigurationOptions
 
     func run() async throws {
@@ -91,10 +94,22 @@ struct StatusCommand: AsyncParsableCommand {
                 "\n\(node.name): its clock is \(seconds) s \(skew < 0 ? "behind" : "ahead of") the cluster's time"
             )
         }
-        var warnings: [String] = []
-        for warning in reports.flatMap(\.warnings) where !warnings.contains(warning) { warnings.append(warning) }
-        for warning in warnings { Output.line("warning: \(warning)") }
+        printWarnings(reports)
         if events { printEvents(answers) }
+    }
+
+    private func printWarnings(_ reports: [StatusReport]) {
+        var warnings: [String] = []
+        var hidesAdvice = false
+        for report in reports {
+            let hidden = advice ? [] : report.advice ?? []
+            warnings += report.warnings.filter { !hidden.contains($0) && !warnings.contains($0) }
+            if !hidden.isEmpty { hidesAdvice = true }
+        }
+        for warning in warnings { Output.line("warning: \(warning)") }
+        if hidesAdvice {
+            Output.line("\nLocal cluster: `vencejo status --advice` lists what to change for production.")
+        }
     }
 
     private static func diskAdvice(_ report: StatusReport) -> String {

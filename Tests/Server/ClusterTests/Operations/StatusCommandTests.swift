@@ -21,5 +21,29 @@ extension RealProcesses {
                 #expect(try await eventually(within: 60) { try await succeeds() })
             }
         }
+
+        @Test("a fresh local cluster shows its table and one hint, but no real warning is hidden")
+        func firstMinute() async throws {
+            try await ProcessCluster.run { cluster in
+                try await cluster.startAndAwaitReady()
+                func status(_ flags: String...) async throws -> [String] {
+                    try await Executable.run(["status", "--config", cluster.configurationPath] + flags).lines
+                }
+                // The summary, the table's header, three nodes and the hint.
+                var lines: [String] = []
+                let isBrief = try await eventually(within: 60) {
+                    lines = try await status().filter { !$0.isEmpty }
+                    return lines.count == 6 && lines[5].contains("vencejo status --advice")
+                }
+                #expect(isBrief, "\(lines)")
+                #expect(try await status("--advice").joined().contains("warning: all nodes are on host"))
+                #expect(try await cluster.status(0).warnings.joined().contains("cluster.id"))
+
+                _ = await cluster.kill(2)
+                _ = try cluster.start(2, environment: ["VENCEJO_AUTH_ORIGINS": "example.org"])
+                try await cluster.awaitReady()
+                #expect(try await status().joined().contains("warning: auth.origins"))
+            }
+        }
     }
 }
