@@ -250,7 +250,10 @@ package struct StatusReport: Codable, Sendable {
     /// `slow`, `full` or `lost`. Nil if the disk is healthy, and before version 0.4.0.
     package var diskProblem: String?
     package var controlLeader: String?
+    /// The original name of `placementVersion`. It has nothing to do with a room's epoch.
     package var placementEpoch: UInt64
+    /// The version of the placement table. Nil from older nodes.
+    package var placementVersion: UInt64?
     /// The feature level that the cluster has agreed on. Nil from programs that do not know feature levels.
     package var featureLevel: Int?
     package var connections: Int
@@ -308,6 +311,7 @@ package struct StatusReport: Codable, Sendable {
         self.diskHealthy = diskHealthy
         self.controlLeader = controlLeader
         self.placementEpoch = placementEpoch
+        placementVersion = placementEpoch
         self.featureLevel = featureLevel
         self.connections = connections
         self.sessions = sessions

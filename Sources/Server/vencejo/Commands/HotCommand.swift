@@ -13,8 +13,8 @@ struct HotCommand: AsyncParsableCommand {
             """
     )
 
-    @Option(name: .long, help: "Partitions at most.")
-    var last = 10
+    @Option(name: [.long, .customLong("last")], help: "How many of the busiest partitions to show.")
+    var top = 10
 
     @Flag(name: .long, help: "A JSON object: node to its load, null for one that does not answer.")
     var json = false
@@ -22,7 +22,7 @@ struct HotCommand: AsyncParsableCommand {
     @OptionGroup var configurationOptions: ConfigurationOptions
 
     func validate() throws {
-        if last < 1 { throw ValidationError("--last must be at least 1") }
+        if top < 1 { throw ValidationError("--top or --last must be at least 1") }
     }
 
     func run() async throws {
@@ -36,7 +36,7 @@ struct HotCommand: AsyncParsableCommand {
         for answer in answers { rows += (answer.report?.load?.partitions ?? []).map { (answer.node.id, $0) } }
         rows.sort { ($1.load.operations, $1.load.bytes, $0.load.id) < ($0.load.operations, $0.load.bytes, $1.load.id) }
         var table = [["PARTITION", "OWNER", "", "OPERATIONS/S", "BYTES/S", "OF ITS NODE", "ROOMS OR KEYS"]]
-        for (node, load) in rows.prefix(last) {
+        for (node, load) in rows.prefix(top) {
             table.append([
                 load.isKeys ? "\(load.id) (keys)" : "\(load.id)", node, load.hot ? "HOT" : "", "\(load.operations)",
                 SizeText.short(Int(clamping: load.bytes)), "\(Int((load.share * 100).rounded())) %",

@@ -7,7 +7,7 @@ import Primitives
 /// `vencejo keys`: manages the keys that encrypt the gossip between nodes.
 struct KeysCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "keys",
+        commandName: "gossip-keys",
         abstract: "Show and change the keys of the gossip, on every node, without a restart.",
         discussion: """
             A new key comes into use in three steps: `vencejo keys install` gives it to every node, `vencejo keys use \
@@ -16,7 +16,8 @@ struct KeysCommand: AsyncParsableCommand {
             --force says that it will not come back. Exit code 1 when a node was not reached or refused.
             """,
         subcommands: [ListKeys.self, InstallKey.self, UseKey.self, RemoveKey.self],
-        defaultSubcommand: ListKeys.self
+        defaultSubcommand: ListKeys.self,
+        aliases: ["keys"]
     )
 }
 

@@ -16,7 +16,7 @@ struct PublishCommand: AsyncParsableCommand {
     @Argument(help: "The message.")
     var text: String
 
-    @Option(name: .long, help: "Idempotency key: repeated with the same key the message takes effect once.")
+    @Option(name: [.customLong("idempotency-key"), .long], help: "Retries with the same key take effect only once.")
     var key: String?
 
     @Flag(name: .long, help: "Print the outcome as JSON.")

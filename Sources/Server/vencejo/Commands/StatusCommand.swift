@@ -52,7 +52,7 @@ struct StatusCommand: AsyncParsableCommand {
         let owned = best.partitions.count { $0.owner != nil }
         Output.line(
             "Cluster \(best.cluster), mode \(best.mode), version \(best.version): \(owned) of "
-                + "\(best.partitions.count) partitions have an owner, placement epoch \(best.placementEpoch), "
+                + "\(best.partitions.count) partitions have an owner, placement version \(best.placementEpoch), "
                 + "control leader \(best.controlLeader ?? "unknown")"
                 + (best.featureLevel.map { ", feature level \($0)" } ?? "")
                 + (best.clusterID.map { ", id \($0)" } ?? "")
