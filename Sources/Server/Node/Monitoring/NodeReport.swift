@@ -226,7 +226,7 @@ package struct NodeReport: NodeReporting {
             configuration,
             members: members,
             directory: node.storage.directory,
-            connections: connections + reports.sum(\.resp.clients),
+            connections: connections + reports.sum(\.resp.connections),
             at: time
         )
         report.advice = report.warnings.filter { advice.contains($0) }
