@@ -35,72 +35,72 @@ package enum SettingsReference {
     private static let introductions: [String: String] = [
         "cluster": "The cluster's identity, mode and replication.",
         "node": """
-            One `[[node]]` table per node. High availability needs at least three, in different zones. With two nodes \
-            or a single zone, nodes start with a warning.
-            """,
+        One `[[node]]` table per node. High availability needs at least three, in different zones. With two nodes \
+        or a single zone, nodes start with a warning.
+        """,
         "namespace": """
-            Each `[[namespace]]` table configures the rooms whose names start with a prefix. The longest match wins, \
-            and inherits nothing from shorter ones. Retention is an inline table, such as `retention = { time = "7d", \
-            count = 1000 }`, and is not allowed with `best_effort`. The first limit reached applies. Expired messages \
-            leave the disk within minutes, and an empty room is deleted automatically unless it has no time limit.
-            """,
+        Each `[[namespace]]` table configures the rooms whose names start with a prefix. The longest match wins, \
+        and inherits nothing from shorter ones. Retention is an inline table, such as `retention = { time = "7d", \
+        count = 1000 }`, and is not allowed with `best_effort`. The first limit reached applies. Expired messages \
+        leave the disk within minutes, and an empty room is deleted automatically unless it has no time limit.
+        """,
         "role": """
-            Each `[[role]]` table sets limits for the clients with a role, and adds the role to the metric \
-            `role_connections`. If a user has several roles, the highest override applies. Per-user limits do not \
-            apply to clients without a user name.
-            """,
+        Each `[[role]]` table sets limits for the clients with a role, and adds the role to the metric \
+        `role_connections`. If a user has several roles, the highest override applies. Per-user limits do not \
+        apply to clients without a user name.
+        """,
         "webhook": "Each `[[webhook]]` table posts a room's messages to a URL (docs/web/webhooks.md).",
         "mirror": "Each `[[mirror]]` table exposes Redis keys as a keyed room (docs/web/keyed-rooms.md).",
         "key_category": """
-            Each `[[key_category]]` table sets expiry rules for the Redis keys with a prefix, for applications that \
-            use Vencejo as a cache. With only a prefix, it just counts hits and misses.
-            """,
+        Each `[[key_category]]` table sets expiry rules for the Redis keys with a prefix, for applications that \
+        use Vencejo as a cache. With only a prefix, it just counts hits and misses.
+        """,
         "heartbeat": """
-            Each `[heartbeat.<name>]` table defines or changes a profile that namespaces refer to by name. Connections \
-            start with `standard`, and use a stricter profile while they are in a room that requires one. The built-in \
-            profiles, with their interval and timeout, are \(profiles).
-            """,
+        Each `[heartbeat.<name>]` table defines or changes a profile that namespaces refer to by name. Connections \
+        start with `standard`, and use a stricter profile while they are in a room that requires one. The built-in \
+        profiles, with their interval and timeout, are \(profiles).
+        """,
         "limits": "Limits on everything that clients or other nodes could cause to grow.",
         "gateway": "The listener for WebSocket and HTTP clients.",
         "lifecycle": "Connection events (docs/web/lifecycle.md). Not available in Redis mode.",
         "admin": """
-            Metrics, health checks, commands and logging. Operators authenticate with a password, with a token that is \
-            verified like those of clients, or with a certificate signed by `tls.client_ca`, whose organizations are \
-            its roles.
-            """,
+        Metrics, health checks, commands and logging. Operators authenticate with a password, with a token that is \
+        verified like those of clients, or with a certificate signed by `tls.client_ca`, whose organizations are \
+        its roles.
+        """,
         "drain": """
-            How a node hands over its leaderships and then its clients, on SIGTERM or `vencejo drain` \
-            (docs/operations/restarts.md).
-            """,
+        How a node hands over its leaderships and then its clients, on SIGTERM or `vencejo drain` \
+        (docs/operations/restarts.md).
+        """,
         "auth": "Who may connect and publish (docs/operations/security.md).",
         "tls": """
-            TLS for WebSocket, HTTP and Redis clients. Plaintext clients use the same ports. For TLS between nodes, \
-            see `[mesh]`.
-            """,
+        TLS for WebSocket, HTTP and Redis clients. Plaintext clients use the same ports. For TLS between nodes, \
+        see `[mesh]`.
+        """,
         "log": "The replicated log on disk. For log messages, see `admin.log_level`.",
         "raft": """
-            How the replicas of a partition elect a leader and agree on its log. The defaults suit nodes in one \
-            region. Raise the timeouts if the latency between nodes exceeds about 20 ms.
-            """,
+        How the replicas of a partition elect a leader and agree on its log. The defaults suit nodes in one \
+        region. Raise the timeouts if the latency between nodes exceeds about 20 ms.
+        """,
         "liveness": "How quickly nodes detect that another node has failed.",
         "mesh": """
-            Connections between nodes, one per pair. Snapshots, entries for a lagging follower and history pages are \
-            bulk traffic, which yields to all other (live) traffic.
-            """,
+        Connections between nodes, one per pair. Snapshots, entries for a lagging follower and history pages are \
+        bulk traffic, which yields to all other (live) traffic.
+        """,
         "gossip": """
-            How nodes discover each other and track membership (docs/operations/gossip.md), using SWIM with the \
-            Lifeguard extensions. Gossip is always encrypted. Failover does not wait for it: see `[liveness]`.
-            """,
+        How nodes discover each other and track membership (docs/operations/gossip.md), using SWIM with the \
+        Lifeguard extensions. Gossip is always encrypted. Failover does not wait for it: see `[liveness]`.
+        """,
         "keys": "The key store for Redis clients (docs/redis/compatibility.md).",
         "resp": "Connections from Redis clients.",
         "redis": """
-            The external Redis, version 7.0 or newer, which is only used with `backplane = "redis"` \
-            (docs/redis/redis-mode.md). Best-effort rooms become Pub/Sub channels; guaranteed and retained rooms \
-            become streams. The environment variables named below override their settings.
-            """,
+        The external Redis, version 7.0 or newer, which is only used with `backplane = "redis"` \
+        (docs/redis/redis-mode.md). Best-effort rooms become Pub/Sub channels; guaranteed and retained rooms \
+        become streams. The environment variables named below override their settings.
+        """,
         "slo": """
-            Service level objectives. They are exported as the metrics `slo_seconds` and `slo_ratio` for use in alert \
-            rules. Nodes do not act on them.
-            """,
+        Service level objectives. They are exported as the metrics `slo_seconds` and `slo_ratio` for use in alert \
+        rules. Nodes do not act on them.
+        """,
     ]
 }

@@ -174,7 +174,7 @@ struct ClusterSurvey {
         guard clusters(reports).count <= 1, !reports.contains(where: { $0.health?.hasConflict == true }) else {
             return false
         }
-        let isUpgrade = !reports.isEmpty && reports.allSatisfy { $0.featureLevel == FeatureLevel.initial }
+        let isUpgrade = !reports.isEmpty && reports.allSatisfy { $0.featureLevel == Int(FeatureLevel.initial) }
         return answers.allSatisfy { answer in
             guard let report = answer.report else {
                 return isUpgrade

@@ -67,7 +67,9 @@ extension RealProcesses {
             func configuration() -> String? { try? String(contentsOfFile: root + path, encoding: .utf8) }
             // Nobody answers a prompt, so one would fail the test.
             func dpkg(_ arguments: String...) async throws {
-                let options = ["--root", root, "--log=/dev/null", "--force-script-chrootless,not-root,depends,bad-path"]
+                let options = [
+                    "--root", root, "--log=/dev/null", "--force-script-chrootless,not-root,depends,bad-path",
+                ]
                 try await run("/usr/bin/dpkg", options + arguments)
             }
             let example = try Checkout.text("docs/examples/cluster.toml")
