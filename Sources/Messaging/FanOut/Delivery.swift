@@ -1,4 +1,4 @@
-/// What a `Delivery` knows of one connection.
+/// A `Delivery`'s state for one connection.
 @usableFromInline struct Lane {
     @usableFromInline var list = FrameList.empty
     @usableFromInline var form: UInt8 = 0
@@ -13,23 +13,23 @@
 }
 
 /// The output side of an edge: which frames go to which connection in this turn, and which connections have to be
-/// flushed at its end. Connections are named by the slots of their sessions. The tables are flat, so that a message for
-/// a thousand connections touches two arrays and no objects.
+/// flushed at its end. Connections are identified by the slots of their sessions. The state is kept in flat arrays, so
+/// that a message for a thousand connections touches two arrays and no objects.
 ///
-/// What becomes of a frame that a connection cannot take is the edge's business, because the protocols differ in that.
+/// The edge decides what happens to a frame that a connection cannot take, because this differs between protocols.
 ///
 /// The type is public and inlinable, because only then does the optimizer specialize it for the edges' frames.
 public struct Delivery<Frame: SharedFrame> {
     @usableFromInline var lanes: ContiguousArray<Lane> = []
     @usableFromInline var tree = FrameTree<Frame>()
     @usableFromInline var dirty: ContiguousArray<UInt32> = []
-    /// How many of `dirty` were handed out.
+    /// How many slots of `dirty` have been returned by `nextToFlush`.
     @usableFromInline var flushed = 0
     @usableFromInline var refused: ContiguousArray<UInt32> = []
     @usableFromInline let maxBytes: Int
     @usableFromInline let maxFrames: Int
 
-    /// A list takes no frame that would make it exceed these limits, except for its first.
+    /// A list rejects a frame that would take it over these limits. Its first frame is always accepted.
     @inlinable public init(maxBytes: Int = .max, maxFrames: Int = .max) {
         self.maxBytes = maxBytes
         self.maxFrames = maxFrames
@@ -37,7 +37,7 @@ public struct Delivery<Frame: SharedFrame> {
 
     // MARK: Lanes
 
-    /// Opens the lane of a new connection. `form` names the encoding of its messages, and is below 8.
+    /// Opens the lane of a new connection. `form` identifies the encoding of its messages, and is below 8.
     @inlinable public mutating func open(_ slot: UInt32, form: UInt8) {
         while lanes.count <= Int(slot) { lanes.append(Lane()) }
         assert(!lanes[Int(slot)].isOpen && lanes[Int(slot)].list.isEmpty, "a slot has one connection at a time")
@@ -64,7 +64,7 @@ public struct Delivery<Frame: SharedFrame> {
         lanes[Int(slot)].form = form
     }
 
-    /// A lane that is not direct takes no frames, for example because they have to follow a reply that is not complete.
+    /// A lane that is not direct rejects all frames, for example because they must wait for an unfinished reply.
     @inlinable public mutating func setDirect(_ slot: UInt32, _ isDirect: Bool) {
         if isOpen(slot) { lanes[Int(slot)].isDirect = isDirect }
     }
@@ -78,7 +78,7 @@ public struct Delivery<Frame: SharedFrame> {
         if !refused.isEmpty { refused.removeAll(keepingCapacity: true) }
         // The number of the message's frame in each form, or -1 if it was not needed yet.
         var frames = SIMD8<Int32>(repeating: -1)
-        // Neighbours nearly always have the same list and form. The tree is asked once for each such run of lanes.
+        // Neighbours nearly always have the same list and form. The tree is consulted once for each such run of lanes.
         var run: (form: UInt8, from: FrameList, to: FrameList?, lanes: Int32) = (.max, .empty, nil, 0)
         var served = 0
         for slot in slots where Int(slot) < lanes.count {
@@ -133,7 +133,7 @@ public struct Delivery<Frame: SharedFrame> {
     /// The size of a connection's list in bytes.
     @inlinable public func bytes(for slot: UInt32) -> Int { tree[lanes[Int(slot)].list].bytes }
 
-    /// Returns a connection's list, and gives it an empty one.
+    /// Returns a connection's list, and leaves the connection with an empty one.
     @inlinable @inline(__always)
     public mutating func take(_ slot: UInt32) -> FrameList {
         let list = lanes[Int(slot)].list
@@ -145,7 +145,7 @@ public struct Delivery<Frame: SharedFrame> {
     @inlinable public func bytes(of list: FrameList) -> Int { tree[list].bytes }
     /// The number of frames in a list.
     @inlinable public func count(of list: FrameList) -> Int { Int(tree[list].count) }
-    /// Returns true if several connections have got exactly this list in this turn.
+    /// Returns true if several connections have exactly this list in this turn.
     @inlinable public func isShared(_ list: FrameList) -> Bool { tree[list].users > 1 }
     /// Returns the frames of a list, in order.
     @inlinable public mutating func frames(of list: FrameList) -> [Frame] { tree.frames(of: list) }
@@ -167,7 +167,7 @@ public struct Delivery<Frame: SharedFrame> {
     /// True if a connection was marked in this turn.
     @inlinable public var hasOutput: Bool { !dirty.isEmpty }
 
-    /// Returns the next slot to flush. A flush may cause more output, so a slot comes again if it is marked again.
+    /// Returns the next slot to flush. A flush may cause more output, so a slot that is marked again is returned again.
     @inlinable @inline(__always)
     public mutating func nextToFlush() -> UInt32? {
         guard flushed < dirty.count else { return nil }
@@ -179,7 +179,7 @@ public struct Delivery<Frame: SharedFrame> {
 
     /// Forgets the frames of this turn. The lists of all connections must have been taken.
     @inlinable public mutating func endTurn() {
-        assert(flushed == dirty.count && dirty.allSatisfy { lanes[Int($0)].list.isEmpty }, "a list is left")
+        assert(flushed == dirty.count && dirty.allSatisfy { lanes[Int($0)].list.isEmpty }, "a list was not taken")
         dirty.removeAll(keepingCapacity: true)
         flushed = 0
         tree.reset()

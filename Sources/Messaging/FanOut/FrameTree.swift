@@ -4,13 +4,13 @@ public protocol SharedFrame {
     var bytes: [UInt8] { get }
 }
 
-/// Names a list of frames until the end of the turn.
+/// A handle to a list of frames. It is valid until the end of the turn.
 public struct FrameList: Equatable, Sendable {
     @usableFromInline let node: Int32
 
     @inlinable init(node: Int32) { self.node = node }
 
-    /// Returns true if both name the same list.
+    /// Returns true if both refer to the same list.
     @inlinable public static func == (left: FrameList, right: FrameList) -> Bool { left.node == right.node }
 
     /// The list without frames.
@@ -19,7 +19,7 @@ public struct FrameList: Equatable, Sendable {
     @inlinable public var isEmpty: Bool { node == 0 }
 }
 
-/// What a `FrameTree` knows of one list.
+/// A `FrameTree`'s record of one list.
 @usableFromInline struct FrameNode {
     /// The same list without its last frame.
     @usableFromInline var parent = FrameList.empty
@@ -28,7 +28,7 @@ public struct FrameList: Equatable, Sendable {
     /// The number of connections with this list.
     @usableFromInline var users: Int32 = 0
     @usableFromInline var bytes = 0
-    /// The child that was added last. All recipients of a frame are handled in a row, so they find it here.
+    /// The child that was added last. All recipients of a frame are handled consecutively, so they find it here.
     @usableFromInline var lastFrame: Int32 = -1
     @usableFromInline var lastChild = FrameList.empty
     /// The index of the joined bytes, or -1 if nobody has needed them yet.
@@ -46,7 +46,7 @@ public struct FrameList: Equatable, Sendable {
     @usableFromInline var frames: ContiguousArray<Frame> = []
     @usableFromInline var nodes: ContiguousArray<FrameNode> = [FrameNode()]
     @usableFromInline var joinedLists: ContiguousArray<[UInt8]> = []
-    /// The frames of the list that was walked last, newest first. Kept for its memory.
+    /// The frames of the list that was walked last, newest first. Kept to reuse its allocation.
     @usableFromInline var path: ContiguousArray<Int32> = []
 
     @inlinable init() {}
@@ -81,7 +81,7 @@ public struct FrameList: Equatable, Sendable {
     /// Notes that connections have gone from one list to another.
     @inlinable @inline(__always)
     mutating func move(users: Int32, from old: FrameList, to new: FrameList) {
-        // Most connections come from the empty list, whose users nobody asks for.
+        // Most connections come from the empty list, whose user count is never read.
         if !old.isEmpty { nodes[Int(old.node)].users -= users }
         nodes[Int(new.node)].users += users
     }

@@ -1,6 +1,6 @@
 import Primitives
 
-/// The promises that differ between runs.
+/// The guarantees that differ between runs.
 package struct CheckOptions: Sendable {
     /// Which announced gaps are allowed.
     package enum GapPolicy: Sendable {
@@ -10,7 +10,7 @@ package struct CheckOptions: Sendable {
         case belowFloor
     }
 
-    /// The most violations of each name that are described. All of them are counted.
+    /// The maximum number of violations to list for each name. All of them are counted.
     package var maximumViolationsPerName = 100
     /// Rooms whose messages are not stored. Lost, skipped and unseen messages are only counted there.
     package var bestEffortRooms: Set<UInt32> = []
@@ -21,7 +21,7 @@ package struct CheckOptions: Sendable {
     package var epochMayChange = false
     /// A new epoch may begin with messages of the old one, at their offsets, as it does after a restore.
     package var epochMayKeepMessages = false
-    /// All replicas had the time to catch up before they were read.
+    /// All replicas had time to catch up before they were read.
     package var replicasReachHead = true
     /// Every session stayed until it could have received all messages.
     package var sessionsReadToEnd = false

@@ -1,6 +1,6 @@
 import Primitives
 
-/// A time in which a partition acknowledged nothing, although there were publishes.
+/// A period in which a partition acknowledged nothing, although there were publishes.
 package struct Silence: Equatable, Sendable {
     package var partition: UInt32
     package var start: Instant
@@ -26,7 +26,7 @@ package struct CheckStatistics: Equatable, Sendable {
     /// Messages whose publish had an unknown outcome, but that are in the log.
     package var unknownButKept = 0
     package var received = 0
-    /// Messages that a session received again after its position was set back.
+    /// Messages that a session received again after its position was rewound.
     package var redelivered = 0
     /// Messages that are in the log twice, and whose producers are not idempotent.
     package var duplicatesWithoutIdempotence = 0

@@ -1,4 +1,4 @@
-/// A replica's log of one room after the run, when all faults were over. It was read from beginning to end.
+/// A replica's log of one room after the run, when all faults had healed. It was read from beginning to end.
 package struct ReplicaLog: Equatable, Sendable {
     /// A retained message.
     package struct Entry: Equatable, Sendable {

@@ -1,12 +1,12 @@
 import Primitives
 
-/// Checks whether a run of the broker has kept its promises.
+/// Checks whether a run of the broker has met its guarantees.
 ///
 /// The offsets in a room give the total order of its messages, so no search is needed. Every check is a scan, a hash
 /// lookup or a sort, which takes O((M + R) log M) for M publishes and R receives. The checks are named a to k:
 ///
 ///     a  one value per (room, epoch, offset)      g  head reads between acknowledged and invoked
-///     b  no message at two offsets                h  sessions: next = last + 1, or a declared gap or setback
+///     b  no message at two offsets                h  sessions: next = last + 1, or a declared gap or rewind
 ///     c  dense log, no phantom, nothing refused   i  cursors: not below an answered commit, not above any
 ///     d  no acknowledged message lost             j  replicas equal at every common index
 ///     e  per-producer order                       k  silences, unseen messages

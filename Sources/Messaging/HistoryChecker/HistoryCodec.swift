@@ -4,9 +4,9 @@ import Primitives
 /// relative to the one before. A record takes about 20 bytes.
 ///
 ///     magic "VHS1"
-///     item: 1, room name | 2, epoch name | 3, record | 0, record count (the end, so that a torn file is known)
+///     item: 1, room name | 2, epoch name | 3, record | 0, record count (the end, which detects a truncated file)
 ///     record: kind + 16 * outcome; zigzag(invoked - previous invoked); zigzag(returned - invoked); process;
-///             connection; room; epoch; producer; producer epoch; sequence; message; offset
+///             connection; room; epoch; producer; producer generation; sequence; message; offset
 package struct HistoryWriter {
     /// The output that the caller has not taken yet. The caller may empty it at any time and keep its capacity.
     package var output = ByteWriter()

@@ -47,7 +47,7 @@ package struct HistoryRecord: Equatable, Sendable {
     /// The idempotent producer or the named consumer. 0 if there is none.
     package var producer: UInt64
     package var producerEpoch: UInt32
-    /// The producer's sequence number. With 0, no order is promised.
+    /// The producer's sequence number. With 0, no order is guaranteed.
     package var sequence: UInt64
     /// The number of the message. All attempts to publish it have the same number.
     package var message: UInt64

@@ -67,7 +67,7 @@ extension RoomCheck {
                         .hole,
                         offset: entry.offset,
                         message: entry.message,
-                        "replica \(log.replica) has offset \(entry.offset) where \(next) is due"
+                        "replica \(log.replica) has offset \(entry.offset) where \(next) was expected"
                     )
                 }
                 next = entry.offset &+ 1
@@ -210,7 +210,7 @@ extension RoomCheck {
                 offset: offset,
                 message: message.message,
                 record: message.record,
-                "message \(message.message), acknowledged at offset \(offset), was passed by"
+                "message \(message.message), acknowledged at offset \(offset), was skipped"
             )
         }
     }

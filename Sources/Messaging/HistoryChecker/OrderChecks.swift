@@ -2,7 +2,8 @@ import Primitives
 
 /// Checks e to g: the order of messages compared with producers, real time and reads.
 extension RoomCheck {
-    /// e: a producer's offsets increase with (producer epoch, sequence), and each sequence number is appended once.
+    /// e: a producer's offsets increase with (producer generation, sequence), and each sequence number is appended
+    /// once.
     func checkProducers() {
         var sends: [(producer: UInt64, epoch: UInt32, sequence: UInt64, message: UInt64, record: Int)] = []
         for index in indices {
@@ -81,7 +82,7 @@ extension RoomCheck {
     }
 
     /// Returns the known positions of the final epoch, sorted by offset. If a message has two offsets, the one that was
-    /// seen first counts.
+    /// seen first is used.
     func positionsInOrder() -> [(position: Position, message: UInt64)] {
         positions
             .filter { $0.position.epoch == finalEpoch && positionOf[$0.message] == $0.position }
@@ -134,7 +135,7 @@ extension RoomCheck {
     }
 }
 
-/// Offsets with the times from which they count. Returns the highest one before a given time in O(log n).
+/// Offsets, each with the time at which it takes effect. Returns the highest one before a given time in O(log n).
 struct OffsetTimeline {
     private var points: [(time: Instant, offset: UInt64)] = []
 

@@ -4,7 +4,7 @@ import Primitives
 private struct Session {
     var process: UInt32
     var epoch: UInt32
-    /// The last offset that the session received, was set to, or was told to be missing.
+    /// The last offset that the session received, was moved to, or skipped in a declared gap.
     var last: UInt64
     /// The highest offset that the session has received. Receiving it or a lower one again is a redelivery.
     var highest: UInt64
@@ -13,7 +13,7 @@ private struct Session {
     var start: UInt64
 }
 
-/// Checks h and i: the promises to sessions and consumers.
+/// Checks h and i: the guarantees for sessions and consumers.
 extension RoomCheck {
     /// h: the next message is last + 1, unless a `subscribe` record has changed the session's position.
     func checkSessions() {
@@ -148,8 +148,8 @@ extension RoomCheck {
         if lag > report.statistics.worstRealTimeLag { report.statistics.worstRealTimeLag = lag }
     }
 
-    /// k: finds messages that no session has received, and sessions that ended before the last message although they
-    /// stayed to the end.
+    /// k: finds messages that no session has received, and sessions that stayed until the end of the run but never
+    /// reached the last message.
     private func checkCompleteness(_ sessions: [Session]) {
         guard !sessions.isEmpty, !isBestEffort else { return }
         var start = UInt64.max

@@ -1,4 +1,4 @@
-/// The kinds of errors. They have the names of Jepsen's Kafka workload if it has one.
+/// The kinds of violation. Where Jepsen's Kafka workload has a name for one, that name is used.
 package enum ViolationName: String, Sendable, CaseIterable {
     /// a: two messages at one offset.
     case inconsistentOffsets = "inconsistent-offsets"
@@ -55,7 +55,7 @@ package enum ViolationName: String, Sendable, CaseIterable {
     }
 }
 
-/// A broken promise, with the data to find it in the history.
+/// A violated guarantee, with the data to find it in the history.
 package struct Violation: Equatable, Sendable, CustomStringConvertible {
     package var name: ViolationName
     package var room: String

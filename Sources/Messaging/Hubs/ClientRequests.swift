@@ -1,8 +1,8 @@
 import Keys
 import Rooms
 
-/// The id of a client connection on this shard: a slot and a generation. The generation tells a late event for a closed
-/// connection from one for the slot's next user.
+/// The id of a client connection on this shard: a slot and a generation. The generation distinguishes a late event for
+/// a closed connection from one for the slot's next user.
 package struct SessionID: Hashable, Sendable {
     package var slot: UInt32
     package var generation: UInt32
@@ -12,7 +12,7 @@ package struct SessionID: Hashable, Sendable {
         self.generation = generation
     }
 
-    /// Stands in requests that the node makes itself.
+    /// Used for requests that the node makes itself.
     package static let node = SessionID(slot: .max, generation: 0)
 }
 
@@ -40,7 +40,7 @@ package enum RequestError: Error, Equatable, Sendable {
     case noRoom
     /// The memory of a node with a replica of the keys is almost full. Nothing was done.
     case noMemory
-    /// In Redis mode, the server has refused the message with these words. Nothing was done.
+    /// In Redis mode, the server has refused the message with this error. Nothing was done.
     case refusedByRedis(String)
     /// Too many requests are in flight. Nothing was done.
     case busy
@@ -53,19 +53,19 @@ package enum RequestError: Error, Equatable, Sendable {
     case tooManySubscriptions
     /// The room's namespace has as many connections as its quota allows.
     case namespaceFull
-    /// The room has `PartitionState.cursorsPerRoom` named cursors, or would be one too many itself.
+    /// The room has `PartitionState.cursorsPerRoom` named cursors, or cannot be created because of a limit on rooms.
     case tooManyCursors
-    /// A message is larger than the room takes, or than any message can be. The limit is in bytes.
+    /// A message is larger than the room allows, or than any message can be. The limit is in bytes.
     case messageTooLarge(limit: Int)
     /// The publish was refused because of its producer's sequence, fencing or a limit.
     case refused(PublishOutcome)
     /// The request asks for the history of a room that keeps none.
     case notStored
-    /// Orders and tables need a cluster at feature level 3 that keeps its rooms itself. Nothing was done.
+    /// Room operations and tables need a cluster at feature level 3 whose rooms are not in Redis. Nothing was done.
     case operationsUnsupported
-    /// The room is a table, and the message has no key.
+    /// The room is keyed, and the message has no key.
     case keyed
-    /// A unit of commands on keys is longer than `KeyBatch.byteLimit`. Nothing was done.
+    /// A batch of Redis commands is longer than `KeyBatch.byteLimit`. Nothing was done.
     case tooLong
 
     package var isDefinite: Bool { self != .timeout }

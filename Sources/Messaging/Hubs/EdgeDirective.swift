@@ -28,21 +28,22 @@ package enum EdgeDirective: Sendable {
     /// Messages for one session that is catching up, or that uses acknowledgements.
     case publications(SessionID, HubRoomID, [Publication])
     case gap(SessionID, HubRoomID, Gap)
-    /// The server has ended the subscription (insufficient state). The client may subscribe again.
+    /// The server has cancelled the subscription (insufficient state). The client may subscribe again.
     case resubscribe(SessionID, RoomName)
     /// Members have joined or left a room that these sessions watch.
     case presenceChanged(RoomName, [PresenceEvent], for: [SessionID])
-    /// News of a room whose members are followed under this number. The first one has a join for each member.
+    /// Changes to the member list that is followed under this number. The first such directive has a join for each
+    /// member.
     case roster(UInt64, [PresenceEvent])
     case presenceAnswered(RequestToken, Result<PresencePage, PresenceError>)
 
-    // For the shim.
-    /// The result of a unit.
+    // For the RESP server.
+    /// The result of a batch of Redis commands.
     case keys(RequestToken, Result<KeyOutcome, RequestError>)
     /// The reply to a blocked command. Nil if its outcome is unknown; the connection is then closed.
     case served(ticket: UInt64, reply: [UInt8]?)
-    /// Keys that connections may have cached have changed. `by` names the unit that made all the changes, if it is a
-    /// unit of this shard.
+    /// Keys that connections may have cached have changed. `by` identifies the batch that made all the changes, if it
+    /// came from this shard.
     case keysChanged(KeyChanges, by: RequestToken?)
     /// The number of subscribers in the cluster that a publish was sent to.
     case received(RequestToken, Result<Int, RequestError>)

@@ -16,7 +16,7 @@ package enum HubMessage: Sendable {
     /// The room was registered with an owner again. It continues at `next`, and earlier messages that were not
     /// delivered are lost.
     case resumed(RoomName, epoch: UInt64, next: UInt64)
-    /// The room's history has started anew.
+    /// The room's history has restarted in a new epoch.
     case roomReset(RoomName)
     case counted(token: UInt64)
     case channelReply(token: UInt64, PartitionID, Result<ChannelReply, RequestError>)
@@ -25,12 +25,12 @@ package enum HubMessage: Sendable {
     /// All members of a room that the hub follows under this serial number. Changes follow.
     case presenceListed(serial: UInt64, [PresenceMember])
     case presenceAnswered(RequestToken, Result<PresencePage, PresenceError>)
-    /// The result of a unit, for the shim.
+    /// The result of a batch, for the RESP server.
     case keys(RequestToken, Result<KeyOutcome, RequestError>)
-    /// The reply to a blocked command, for the shim.
+    /// The reply to a blocked command, for the RESP server.
     case served(ticket: UInt64, reply: [UInt8]?)
-    /// Keys have changed, for the shim. If a unit of this hub made all the changes and has no answer yet, its token is
-    /// known.
+    /// Keys have changed, for the RESP server. If a batch of this hub made all the changes and has no answer yet, its
+    /// token is known.
     case keysChanged(KeyChanges, by: RequestToken?)
 
     /// A former epoch of the room whose history continues in the current one. Its messages up to `end` have the same

@@ -15,17 +15,17 @@ package struct HubSettings: Sendable {
     package var subscriptionsPerSession = 128
     /// The limit for the subscriptions of all sessions of the node.
     package var maxSubscriptions = 2_000_000
-    /// Counts them. Nil if the hub is on its own.
+    /// The node's shared count of subscriptions. Nil if the hub is on its own.
     package var nodeSubscriptions: (any BoundedCount)?
-    /// The limit for the number of different patterns.
+    /// The limit on the number of distinct patterns.
     package var maxPatterns = 1000
-    /// The most messages in one reply.
+    /// The maximum number of messages in one reply.
     package var historyLimit = 1000
     /// The units of each share of the shard's `WorkBudget`.
     package var workLimit = 1024
     package var requestTimeout = Interval.seconds(10)
-    /// The time limit for a realtime client's subscribe. It is longer than a failover, but below 5 s, when SDKs give up
-    /// the whole connection.
+    /// The timeout for a realtime client's subscribe. It is longer than a failover, but below 5 s, after which SDKs
+    /// drop the whole connection.
     package var subscribeTimeout = Interval.seconds(2)
 
     package init(shard: Int = 0, map: PartitionMap, namespaces: NamespaceTable) {

@@ -2,14 +2,14 @@ import Keys
 import Primitives
 import Rooms
 
-/// What the Redis shim needs from a shard's broker. `Broker` conforms to it. Tests use one that only runs
+/// What the RESP server needs from a shard's broker. `Broker` conforms to it. Tests use one that only runs
 /// `KeyPartition`s.
 ///
 /// Any call may add directives to the broker's outbox. `RESPEdge.handle` gets them after the call, never during it.
 package protocol RESPBroker: AnyObject {
-    /// Returns nil if the shard has as many sessions as it may have.
+    /// Returns nil if the shard has reached its session limit.
     func openSession() -> SessionID?
-    /// Ends the session and its subscriptions. Answers to its pending requests are dropped.
+    /// Closes the session and removes its subscriptions. Answers to its pending requests are dropped.
     func closeSession(_ session: SessionID)
 
     /// The feature level: what all members of the cluster understand. See `Command.level(of:)`.
@@ -19,17 +19,18 @@ package protocol RESPBroker: AnyObject {
 
     /// The number of key partitions. Slot `s` is in partition `s * keyPartitions / 16384`.
     var keyPartitions: Int { get }
-    /// Runs an encoded `KeyBatch`. Answered by `.keys`. A read-only unit (`commands` without writes, or `versions`)
-    /// does not go through the log. Units of one session that go through the log are executed in the order of these
+    /// Runs an encoded `KeyBatch`. Answered by `.keys`. A read-only batch (`commands` without writes, or `versions`)
+    /// does not go through the log. Batches of one session that go through the log are executed in the order of these
     /// calls.
     func execute(_ token: RequestToken, keyPartition: Int, batch: [UInt8], isReadOnly: Bool)
-    /// Returns the outcome of a read-only unit if it is known at once. Nil means that the unit needs `execute`.
+    /// Returns the outcome of a read-only batch if it is available immediately. Nil means that the batch needs
+    /// `execute`.
     func read(keyPartition: Int, batch: [UInt8]) -> KeyOutcome?
-    /// The same for a unit that writes.
+    /// The same for a batch that writes.
     func write(keyPartition: Int, batch: [UInt8]) -> KeyOutcome?
     /// True if a call has left work for the end of the turn.
     var hasWork: Bool { get }
-    /// Returns a ticket for a unit whose last command may block. `.served(ticket:)` brings the reply to a blocked
+    /// Returns a ticket for a batch whose last command may block. `.served(ticket:)` delivers the reply to a blocked
     /// command. After that, or after `cancel`, the ticket is no longer valid.
     func nextTicket() -> UInt64
     /// Cancels the wait of a connection that is gone.
@@ -37,22 +38,23 @@ package protocol RESPBroker: AnyObject {
     /// Ends the wait of any connection of this node (CLIENT UNBLOCK). Answered by `.keys` with `:1` or `:0`.
     func unblock(_ token: RequestToken, ticket: UInt64, keyPartition: Int, error: [UInt8])
 
-    /// Begins or ends to report changed keys by `.keysChanged`. The report of a change comes at any time after the
-    /// change. None is missed that happens after a later `execute` or `read`; if one may be, `everything` is reported.
+    /// Turns the reporting of changed keys through `.keysChanged` on or off. A report may arrive at any time after its
+    /// change. Every change that follows a subsequent `execute` or `read` is reported; if one may have been missed,
+    /// `everything` is reported instead.
     func trackKeys(_ isOn: Bool)
 
     // MARK: Channels
 
-    /// Returns the number of subscribers in the cluster that the message was sent to, or nil if `.received` will bring
-    /// the number later. `body` is an encoded `MessageBody`.
+    /// Returns the number of subscribers in the cluster that the message was sent to, or nil if `.received` will
+    /// deliver the number later. `body` is an encoded `MessageBody`.
     func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) -> Int?
     /// Answered by `.subscribed` as soon as every later publish in the cluster counts this session and reaches it.
     func subscribe(_ token: RequestToken, room: RoomName, options: SubscribeOptions)
     func unsubscribe(_ session: SessionID, room: RoomName) -> Bool
-    /// Answered by `.patternSubscribed` as soon as every later publish reaches this shard. `.patternMessage` brings a
-    /// matching message once, however many patterns and sessions there are: the shim matches and copies.
+    /// Answered by `.patternSubscribed` as soon as every later publish reaches this shard. `.patternMessage` delivers a
+    /// matching message once, however many patterns and sessions there are: the RESP server matches and copies.
     ///
-    /// Returns false if the shard has as many different patterns as it may have.
+    /// Returns false if the shard has reached its limit on distinct patterns.
     func subscribePattern(_ token: RequestToken, pattern: Glob) -> Bool
     /// Removes one of this shard's subscriptions to the pattern.
     func unsubscribePattern(_ pattern: Glob)

@@ -2,7 +2,7 @@ import PeerProtocol
 import Primitives
 import Rooms
 
-/// A request of a hub to the owners of its rooms: either through a node's relays, or to Redis.
+/// A request from a hub to the owners of its rooms: either through a node's relays, or to Redis.
 package enum RoomRequest: Sendable {
     /// A guaranteed message. Answered by `.published`, or by `.received` if it is counted.
     case publish(
@@ -26,7 +26,7 @@ package enum RoomRequest: Sendable {
     case patterns(hub: Int, PartitionID, [PatternCount], token: UInt64)
     case channelQuery(hub: Int, token: UInt64, PartitionID, ChannelQuery)
     case fetch(hub: Int, Fetch)
-    /// Stores the position of a named consumer: a little later, together with others, unless it is urgent.
+    /// Stores the position of a named consumer. Unless it is urgent, it is briefly delayed and batched with others.
     case acknowledge(PartitionID, CursorUpdate, isUrgent: Bool = false)
     case presence(PartitionID, PresenceRequest)
     case lifecycle(PartitionID, VisitChange)

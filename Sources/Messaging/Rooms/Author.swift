@@ -1,14 +1,14 @@
 import Primitives
 
-/// Stands for a user in the state of rooms. It is a digest, so that its size does not depend on the user's name.
+/// Identifies a user in the state of rooms. It is a digest, so that its size does not depend on the user's name.
 package struct UserKey: Hashable, Sendable {
     package let rawValue: UInt64
 
     /// The node itself, and whoever wrote before feature level 4.
     package static let unknown = UserKey(rawValue: 0)
-    /// All who know the API key.
+    /// Any caller with the API key.
     package static let backend = UserKey(rawValue: 1)
-    /// All clients that have not proved who they are.
+    /// All unauthenticated clients.
     package static let anonymous = UserKey(rawValue: 2)
 
     package init(rawValue: UInt64) { self.rawValue = rawValue }
@@ -29,8 +29,8 @@ package struct UserLimits: Equatable, Sendable {
     }
 }
 
-/// The user on whose behalf a command is applied. The limits travel with the command, so that all replicas decide alike
-/// whatever their configuration files say. Since feature level 4.
+/// The user on whose behalf a command is applied. The limits travel with the command, so that all replicas reach the
+/// same decision whatever their configuration files say. Since feature level 4.
 package struct Author: Equatable, Sendable {
     package var user: UserKey
     package var limits: UserLimits

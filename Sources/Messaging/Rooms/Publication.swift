@@ -11,7 +11,8 @@ package struct Position: Equatable, Sendable {
         self.offset = offset
     }
 
-    /// The offset for arithmetic. Clients may name any number, and all that are beyond every room's end mean the same.
+    /// The offset, clamped so that arithmetic cannot overflow. Clients may send any number, and all numbers beyond the
+    /// end of every room are equivalent.
     package var boundedOffset: UInt64 { min(offset, 1 << 62) }
 }
 
@@ -45,7 +46,7 @@ package struct MessageBody: Equatable, Sendable {
     /// A JSON object, or empty.
     package var tags: ArraySlice<UInt8>
     package var payload: ArraySlice<UInt8>
-    /// The client that has sent it, if it has proved who it is. Since feature level 2.
+    /// The client that sent the message, if it was authenticated. Since feature level 2.
     package var sender: Sender?
     /// The row of a keyed room that the message sets or removes. Since feature level 3.
     package var key: [UInt8]?
@@ -55,9 +56,9 @@ package struct MessageBody: Equatable, Sendable {
         package var user: ArraySlice<UInt8>
         /// The id of the connection.
         package var client: ArraySlice<UInt8>
-        /// What the client's token says of it: JSON, or empty.
+        /// The connection info from the client's token: JSON, or empty.
         package var info: ArraySlice<UInt8>
-        /// What its token says of it in this room: JSON, or empty. Since feature level 3.
+        /// The token's info for this room: JSON, or empty. Since feature level 3.
         package var roomInfo: ArraySlice<UInt8>
 
         package init(
@@ -174,7 +175,7 @@ package struct MessageBody: Equatable, Sendable {
         self = try result.get()
     }
 
-    /// Where an encoded body has its key. Nil if it has none.
+    /// The range of the key within an encoded body, or nil if it has none.
     @inline(__always)
     static func keyRange(in body: UnsafeRawBufferPointer) -> Range<Int>? {
         var reader = ByteReader(body)
@@ -189,7 +190,7 @@ package struct MessageBody: Equatable, Sendable {
         body.withUnsafeBytes(keyRange).map { body.dropFirst($0.lowerBound).prefix($0.count) }
     }
 
-    /// The payload of an encoded body that is JSON and has no options, as most have. Nil for all others.
+    /// The payload of an encoded body that is JSON and has no options, which is the common case. Nil for all others.
     package static func plainJSON(in body: ArraySlice<UInt8>) -> ArraySlice<UInt8>? {
         body.first == json ? body.dropFirst() : nil
     }

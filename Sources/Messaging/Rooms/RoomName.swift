@@ -13,7 +13,7 @@ package struct RoomName: Hashable, Sendable, CustomStringConvertible {
 
     package var count: Int { bytes.count }
 
-    /// Whether the room is a shard channel of the Redis shim. Patterns do not match such rooms.
+    /// Whether the room is a channel of Redis's sharded Pub/Sub. Patterns do not match such rooms.
     package var isHidden: Bool { bytes.first == 1 }
 
     /// Returns the same name in its own storage.

@@ -67,7 +67,7 @@ extension Delivery<Frame> {
         #expect(delivery.flush() == [0: "too long", 1: "abcd", 2: "abc"])
     }
 
-    @Test("A connection that is marked while it is flushed comes again in the same turn")
+    @Test("A connection that is marked during its flush is flushed again in the same turn")
     func markedAgain() {
         var delivery = Delivery<Frame>()
         delivery.open(3, form: 0)

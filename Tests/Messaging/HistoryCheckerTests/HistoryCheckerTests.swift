@@ -17,7 +17,7 @@ struct HistoryCheckerTests {
         #expect(report.statistics.silences.count == 2)
     }
 
-    @Test("a mutated history is caught by the check that is made for it", arguments: Mutation.all)
+    @Test("each mutation of a history is caught by the intended check", arguments: Mutation.all)
     func mutationIsCaught(mutation: Mutation) {
         for seed in 1...Effort.of(UInt64(2), thorough: 8) {
             var run = SyntheticRun(seed: seed)
@@ -47,7 +47,7 @@ struct HistoryCheckerTests {
         #expect(report.statistics.declaredGapMessages == 1)
     }
 
-    @Test("what retention trimmed is not lost")
+    @Test("messages trimmed by retention do not count as lost")
     func retentionFloor() {
         var run = SyntheticRun(seed: 4)
         run.everyReplica(of: 1) { log in
@@ -59,7 +59,7 @@ struct HistoryCheckerTests {
         #expect(run.check().count(of: .hole) == 3)
     }
 
-    @Test("a producer without idempotence may repeat itself, and that is counted")
+    @Test("duplicates from a non-idempotent producer are allowed and counted")
     func duplicatesWithoutIdempotence() {
         var run = SyntheticRun(seed: 5)
         for index in run.history.records.indices where run.history.records[index].kind == .publish {
@@ -103,7 +103,7 @@ struct HistoryCheckerTests {
         #expect(run.check().isValid)
     }
 
-    @Test("violations beyond the bound are counted and not listed")
+    @Test("violations beyond the limit are counted but not listed")
     func violationsAreBounded() {
         var run = SyntheticRun(seed: 8)
         run.options.maximumViolationsPerName = 3
@@ -113,7 +113,7 @@ struct HistoryCheckerTests {
         #expect(report.count(of: .lostWrite) > 3)
     }
 
-    @Test("silences can be asked for one fault's window")
+    @Test("silences can be restricted to the window of one fault")
     func silencesInWindow() {
         var history = History()
         let room = history.rooms.number(of: "r")
@@ -149,7 +149,7 @@ struct HistoryCheckerTests {
         for _ in 0..<500 {
             var damaged = bytes
             damaged[Int(random.below(UInt64(bytes.count)))] ^= UInt8(1 << random.below(8))
-            // Either an error or some other history, which the checker must take without a trap.
+            // Either an error or some other history, which the checker must handle without trapping.
             guard let other = try? HistoryReader.decode(damaged) else { continue }
             _ = HistoryChecker.check(other)
         }

@@ -2,7 +2,7 @@ import HistoryChecker
 import Primitives
 import Testing
 
-/// A correct run made wrong in one way, and the errors that must be reported then.
+/// One way to corrupt a correct run, and the violations that the checker must then report.
 struct Mutation: Sendable, CustomTestStringConvertible {
     var name: String
     var expected: [ViolationName]
@@ -102,7 +102,7 @@ struct Mutation: Sendable, CustomTestStringConvertible {
                 $0.entries = []
             }
         },
-        Mutation("without a final read a message is passed by", .lostWrite, .pollSkip) { run in
+        Mutation("without a final read a message is skipped", .lostWrite, .pollSkip) { run in
             run.finalLogs = FinalLogs()
             let message = run.logs[0][30]
             run.history.records.removeAll { $0.kind == .receive && $0.message == message }
@@ -137,7 +137,7 @@ struct Mutation: Sendable, CustomTestStringConvertible {
     ]
 
     private static let order: [Mutation] = [
-        Mutation("two messages of a producer change places", .nonmonotonicSend) { run in
+        Mutation("two messages of a producer are swapped", .nonmonotonicSend) { run in
             let sends = run.records {
                 $0.kind == .publish && $0.outcome == .ok && $0.room == 1 && $0.producer == 2 && $0.offset > 10
             }
@@ -145,7 +145,7 @@ struct Mutation: Sendable, CustomTestStringConvertible {
             let b = run.history.records[sends[4]].message
             run.exchangeEverywhere(a, b, room: 1)
         },
-        Mutation("messages far apart change places", .realTimeOrder) { run in
+        Mutation("messages far apart are swapped", .realTimeOrder) { run in
             for index in run.history.records.indices { run.history.records[index].sequence = 0 }
             run.exchangeEverywhere(run.logs[0][20], run.logs[0][40], room: 1)
         },
@@ -209,7 +209,7 @@ struct Mutation: Sendable, CustomTestStringConvertible {
     ]
 
     private static let cursors: [Mutation] = [
-        Mutation("a stored cursor falls back", .lostCursor) { run in
+        Mutation("a stored cursor moves backwards", .lostCursor) { run in
             let index = run.records { $0.kind == .cursor && $0.offset > 10 }[1]
             run.history.records[index].offset -= 5
         },
@@ -237,7 +237,7 @@ struct Mutation: Sendable, CustomTestStringConvertible {
     ]
 
     private static let replicas: [Mutation] = [
-        Mutation("two entries of one replica change places", .divergentReplicas, .inconsistentOffsets) { run in
+        Mutation("two entries of one replica are swapped", .divergentReplicas, .inconsistentOffsets) { run in
             let entries = run.finalLogs.logs[2].entries
             run.finalLogs.logs[2].entries[20].message = entries[21].message
             run.finalLogs.logs[2].entries[21].message = entries[20].message

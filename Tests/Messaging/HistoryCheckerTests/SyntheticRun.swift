@@ -1,8 +1,8 @@
 import HistoryChecker
 import Primitives
 
-/// A correct run, made from a seed: producers with overlapping publishes, timeouts and retries, sessions with resumes
-/// and redelivery, cursors, head reads, retention, three replicas.
+/// A correct run, generated from a seed: producers with overlapping publishes, timeouts and retries, sessions with
+/// resumes and redelivery, cursors, head reads, retention, three replicas.
 struct SyntheticRun {
     var history = History()
     var finalLogs = FinalLogs()
@@ -93,7 +93,7 @@ struct SyntheticRun {
                     record.epoch = 0
                     record.returned = .distantFuture
                 case 2:
-                    // Appended, but the answer was lost; the retry is told the original offset.
+                    // Appended, but the answer was lost; the retry returns the original offset.
                     logs[room].append(message)
                     var lost = record
                     lost.outcome = .info
@@ -228,7 +228,7 @@ struct SyntheticRun {
         return found
     }
 
-    /// Exchanges two messages wherever anybody saw them, as if the log itself had them the other way round.
+    /// Swaps two messages in every observation, as if the log itself had them in the opposite order.
     mutating func exchangeEverywhere(_ a: UInt64, _ b: UInt64, room: UInt32) {
         let offsetOfA = UInt64(logs[Int(room) - 1].firstIndex(of: a)! + 1)
         let offsetOfB = UInt64(logs[Int(room) - 1].firstIndex(of: b)! + 1)

@@ -34,7 +34,7 @@ import Testing
         #expect(partition.head("a") == head)
     }
 
-    @Test("a backlog is cut at its limit, and released when its cursor is no longer used")
+    @Test("a backlog is truncated at its limit, and released when its cursor is no longer used")
     func bounded() throws {
         var partition = try Partition(level: 4, NamespacePolicy(retentionCount: 10))
         try partition.store("hook", holding)

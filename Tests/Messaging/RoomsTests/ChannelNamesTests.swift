@@ -2,7 +2,7 @@ import Primitives
 import Rooms
 import Testing
 
-@Suite("Names of channels") struct ChannelNamesTests {
+@Suite("Channel names") struct ChannelNamesTests {
     private let names = ChannelNames(prefix: "chat", broadcastRoom: "all")
 
     private func room(_ channel: String) -> String { names.room(of: Array(channel.utf8)).description }
@@ -17,7 +17,7 @@ import Testing
         }
     }
 
-    @Test("The prefix alone is the room for broadcasts, and prefix:room any other")
+    @Test("The bare prefix maps to the broadcast room, and prefix:room to any other room")
     func prefixed() {
         #expect(room("chat") == "all")
         #expect(room("chat:lobby") == "lobby")
@@ -34,7 +34,7 @@ import Testing
         #expect(room("\u{1}shard:x") == "\u{1}shard:x")
     }
 
-    @Test("The room for broadcasts has one name; its other one leads elsewhere")
+    @Test("The broadcast room has one channel; prefix:name maps to a different room")
     func second() {
         #expect(room("chat:all") == "\u{2}chat:all")
         #expect(names.shownName(of: Array("chat".utf8)) == Array("all".utf8)[...])
@@ -45,7 +45,7 @@ import Testing
         }
     }
 
-    @Test("Random channels keep their names on the way to a room and back, and different channels have different rooms")
+    @Test("Random channel names survive a round trip, and distinct channels map to distinct rooms")
     func roundTrip() {
         var random = SplitMix64(state: 7)
         let pieces = ["chat", ":", "a", "all", "\u{1}", "\u{2}", "shard:", "é"]

@@ -9,7 +9,7 @@ extension Partition {
         try entry { $0.adopt(format: PartitionState.format(at: level)) }
     }
 
-    /// Goes on from a snapshot.
+    /// Restarts from a snapshot.
     mutating func restart() throws {
         let snapshot = state.encodeSnapshot()
         state = try PartitionState(partition: state.partition, snapshot: snapshot, tailBytesMax: 0)
@@ -72,7 +72,7 @@ extension Partition {
     fileprivate func at(_ offset: UInt64) -> Position { Position(epoch: head("a").epoch, offset: offset) }
 }
 
-/// What tells messages, requests and users apart.
+/// How messages, requests and users are identified.
 @Suite struct IdentityTests {
     private let room = RoomName("a")
     private let backend = Author(.backend)
@@ -102,7 +102,7 @@ extension Partition {
         #expect(try partition.remind(after: 1000) == .scheduled(partition.now + 1000), "the window is over")
     }
 
-    @Test("entries below feature level 4 replay as they did")
+    @Test("entries below feature level 4 replay under the old rules")
     func formerRules() throws {
         var partition = try Partition(level: 3)
         try partition.remind(after: 1000)
@@ -131,7 +131,7 @@ extension Partition {
         #expect(publications.map { $0.origin(in: 5) } == epochs + [5])
     }
 
-    @Test("a count of attempts only grows, and outlives snapshots and epochs")
+    @Test("the count of failed attempts only grows, and survives snapshots and new epochs")
     func attempts() throws {
         var partition = try Partition(level: 4)
         try partition.publish("a", ["1", "2"])
@@ -191,7 +191,7 @@ extension Partition {
         #expect(try partition.publish(key: "k", by: carl) == .appended(partition.at(3)))
     }
 
-    @Test("a user's rooms are limited whatever creates them, and count until they end")
+    @Test("rooms count against their user's limit until they are deleted, however they were created")
     func roomsOfUser() throws {
         var partition = try Partition(level: 4)
         try partition.publish(by: ann)

@@ -76,14 +76,14 @@ struct Partition {
         case .publications(let publications): return try publications.map(text)
         case .log(var scan):
             while !scan.isComplete, scan.index <= LogIndex(log.count) {
-                #expect(scan.index >= state.logFloor, "what is below may be gone")
+                #expect(scan.index >= state.logFloor, "entries below the floor may be gone")
                 try scan.consume(log[Int(scan.index) - 1])
             }
             return try scan.publications.map(text)
         }
     }
 
-    /// Moves what is retained in the oldest part of the log to its end; the part ends when `bytes` were found.
+    /// Moves the retained messages in the oldest part of the log to its end. Stops after collecting `bytes`.
     mutating func sweep(bytes: Int = .max) throws {
         guard var sweep = LogSweep(state, at: now) else { return }
         while sweep.bytes < bytes, sweep.index <= LogIndex(log.count) {
@@ -96,7 +96,7 @@ struct Partition {
 
     func head(_ room: String) -> RoomHead { state.head(of: RoomName(room)) }
 
-    /// Ends these rooms, if nothing of them is needed. Returns how many are gone.
+    /// Deletes those of the rooms that are no longer needed, and returns their number.
     mutating func end(_ rooms: [String], told: [String] = []) throws -> Int {
         let before = state.roomCount
         try entry { $0.end(rooms.map { RoomName($0) }, told: told.map { RoomName($0) }) }

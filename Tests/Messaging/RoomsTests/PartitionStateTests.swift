@@ -50,7 +50,7 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         #expect(tail.first?.0 == 700 && tail.last?.0 == 800)
     }
 
-    @Test("a producer's retry gets its first offset; gaps, old epochs and forgotten producers are told apart")
+    @Test("a producer's retry gets its first offset; gaps, old generations and unknown producers are told apart")
     func producers() throws {
         var partition = try Partition()
         for n in 0..<20 { try partition.publish("r", ["\(n)"], producer: stamp("p", 1, UInt64(n))) }
@@ -73,7 +73,7 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         }
         partition.now += 1001
         try partition.publish("r", ["2"], key: "b")
-        #expect(offset(try partition.publish("r", ["3"], key: "a").first) == 3, "past its window it is a new one")
+        #expect(offset(try partition.publish("r", ["3"], key: "a").first) == 3, "the key has expired")
         for key in ["c", "d", "e"] { try partition.publish("r", ["4"], key: key) }
         #expect(offset(try partition.publish("r", ["7"], key: "b").first) == 7, "pushed out by newer ones")
     }
@@ -92,15 +92,15 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         #expect(partition.state.head(of: RoomName("r")).next == 4)
     }
 
-    @Test("a relay is forgotten after its silence, not because a clock has leapt an hour")
+    @Test("a relay is forgotten after a long silence, but not when the clock jumps by an hour")
     func silentRelays() throws {
         var partition = try Partition()
         let first = try partition.publish("r", ["a"], relay: 7, sequence: 1)
         try partition.entry { $0.housekeeping() }
         partition.now += 3_600_000
         try partition.entry { $0.housekeeping() }
-        #expect(try partition.publish("r", ["a"], relay: 7, sequence: 1) == first, "sent again, not done again")
-        // Minutes that pass one by one are silence.
+        #expect(try partition.publish("r", ["a"], relay: 7, sequence: 1) == first, "a retry is not applied again")
+        // Time that advances minute by minute does count as silence.
         for _ in 0..<11 {
             partition.now += 60_000
             try partition.entry { $0.housekeeping() }
@@ -108,7 +108,7 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         #expect(try partition.publish("r", ["a"], relay: 7, sequence: 1) != first)
     }
 
-    @Test("retention by count is exact; by size and time it works in runs, and lets the log go")
+    @Test("retention by count is exact; by size and time it drops whole runs, and frees the log")
     func retention() throws {
         var partition = try Partition(namespaces: [
             NamespacePolicy(prefix: Array("count:".utf8), retentionCount: 10),
@@ -126,14 +126,14 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         #expect(bytes.next - bytes.first >= 1000 / 11 && bytes.next - bytes.first <= 1000 / 11 + 64)
         let time = partition.state.head(of: RoomName("time:x"))
         #expect(time.next - time.first >= 60 && time.next - time.first <= 60 + 64)
-        #expect(partition.state.logFloor > 1000, "what nobody needs may leave the log")
+        #expect(partition.state.logFloor > 1000, "unneeded entries may be dropped")
         partition.now += 120_000
         try partition.entry { $0.housekeeping() }
-        #expect(partition.state.head(of: RoomName("time:x")).first == 501, "an idle room forgets too")
+        #expect(partition.state.head(of: RoomName("time:x")).first == 501, "messages expire in an idle room too")
     }
 
     @Test(
-        "replicas of one log are equal to the byte; a snapshot and the rest of the log make one more"
+        "replicas of one log are byte-identical, as is one built from a snapshot and the rest of the log"
     )
     func snapshots() throws {
         var partition = try Partition(namespaces: [NamespacePolicy(prefix: Array("few:".utf8), retentionCount: 5)])
@@ -169,7 +169,7 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         #expect(restored.digest == partition.state.digest)
     }
 
-    @Test("a cursor belongs to its user; one from before that belongs to the first user who uses it")
+    @Test("a cursor belongs to its user; an unowned one goes to the first user who uses it")
     func cursorsOfUsers() throws {
         var partition = try Partition()
         try partition.publish("a", ["1", "2", "3"])
@@ -206,7 +206,7 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         #expect(partition.state.claim(of: ann, in: room) == nil)
     }
 
-    @Test("in a new epoch, a cursor begins again")
+    @Test("a cursor restarts in a new epoch")
     func cursorInNewEpoch() throws {
         var partition = try Partition()
         try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
@@ -243,10 +243,10 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         try move(11, epoch: epoch)
         try move(9, epoch: epoch &+ 1)
         #expect(partition.state.cursor([7], in: name) == 6)
-        #expect(partition.state.head(of: name).epoch == epoch, "the epoch was known before the room was")
+        #expect(partition.state.head(of: name).epoch == epoch, "the epoch was known before the room existed")
     }
 
-    @Test("bounds: rooms per partition and producers per room refuse, and say so")
+    @Test("the limits on rooms per partition and producers per room refuse publishes with a reason")
     func bounds() throws {
         var partition = try Partition(limits: RoomLimits(roomsPerPartition: 2, producersPerRoom: 1))
         try partition.publish("a", ["1"], producer: stamp("p", 1, 0))
@@ -255,7 +255,7 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         #expect(try partition.publish("c", ["1"]) == [.limitReached])
     }
 
-    @Test("an entry of a later version, or damaged, is an error and changes no offsets")
+    @Test("a damaged entry, or one from a later version, throws and changes no offsets")
     func hostileEntries() throws {
         var partition = try Partition()
         try partition.publish("r", ["1"])
@@ -277,7 +277,7 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         }
     }
 
-    @Test("a snapshot with any byte changed or missing is refused or decoded, never a trap")
+    @Test("a snapshot with any byte changed or missing is refused or decoded, and never traps")
     func hostileSnapshots() throws {
         var partition = try Partition()
         for n in 0..<50 { try partition.publish("r\(n % 5)", ["\(n)"], key: "k\(n)") }
@@ -310,7 +310,7 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         #expect(table.policy(for: RoomName("anything")).deliveryClass == .guaranteed)
     }
 
-    @Test("a message is stale when its own time to live is over, and only then")
+    @Test("a message is stale exactly when its own time to live has passed")
     func stale() throws {
         let body = MessageBody(payload: [49], timeToLive: 100).encoded()
         let publication = Publication(offset: 1, timestamp: 1000, body: body[...])
@@ -321,7 +321,7 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         #expect(!eternal.isStale(at: .max))
     }
 
-    @Test("what is said of a sender in one room has a form of its own, which nodes of feature level 2 do not know")
+    @Test("a sender's room info uses a separate encoding, which nodes at feature level 2 do not support")
     func senders() throws {
         let (user, info) = (Array("ann".utf8)[...], Array("1".utf8)[...])
         for (roomInfo, flags) in [([], 9), (info, 17)] as [(ArraySlice<UInt8>, UInt8)] {

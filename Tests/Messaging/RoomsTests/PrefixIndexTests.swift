@@ -3,7 +3,7 @@ import Rooms
 import Testing
 
 struct PrefixIndexTests {
-    @Test("the longest prefix matches, and the first of equal ones", arguments: [0, 1, 5, 40, 300])
+    @Test("the longest prefix matches, and the first of two equal ones wins", arguments: [0, 1, 5, 40, 300])
     func longest(count: Int) {
         var random = Xoshiro256(seed: UInt64(count))
         let letters: [UInt8] = [0, 58, 97, 255]

@@ -21,9 +21,9 @@ private func newPartition(
     return partition
 }
 
-@Suite("Rooms that end") struct RoomEndingTests {
-    @Test("a room ends when its messages are over; who returns to it meets another epoch, never other messages")
-    func ending() throws {
+@Suite("Room deletion") struct RoomEndingTests {
+    @Test("a room is deleted once its messages have expired; a returning client finds a new epoch")
+    func deletion() throws {
         var partition = try newPartition()
         let before = partition.head("order")
         try partition.publish("order", ["1"])
@@ -63,21 +63,21 @@ private func newPartition(
         #expect(partition.state.cursor([7], in: RoomName("cursor")) == 1)
         partition.now += PartitionState.cursorIdle
         #expect(try partition.end(all) == 1)
-        // Its acknowledgement was on the way: it brings no room back.
+        // An acknowledgement that was still in flight does not recreate the room.
         try partition.entry {
             $0.cursors([CursorUpdate(room: RoomName("cursor"), consumer: [7], position: position)])
         }
         #expect(partition.state.roomCount == 0)
     }
 
-    @Test("who listens to a room without a message keeps its epoch while thousands of others come and go")
-    func told() throws {
+    @Test("an empty room with a subscriber keeps its epoch while thousands of others come and go")
+    func subscribedEmptyRoom() throws {
         var partition = try newPartition()
         let ann = partition.head("#ann").epoch
         for round in 0..<1000 {
             try partition.publish("order \(round)", ["1"])
             partition.now += 10_001
-            // The owner names her again now and then.
+            // The owner names her room again from time to time.
             let told = round % 100 == 0 ? ["#ann"] : []
             #expect(try partition.end(["order \(round)"], told: told) == 1)
             #expect(partition.head("#ann").epoch == ann)
@@ -89,7 +89,7 @@ private func newPartition(
         #expect(partition.head("#ann").epoch != ann, "this epoch has had a message")
     }
 
-    @Test("more cursors than a room may have: one that was idle for a day makes room, else the owner is told")
+    @Test("at the limit, a new cursor replaces one that was idle for a day, or else is refused")
     func cursorBound() throws {
         var partition = try newPartition()
         try partition.publish("long:jobs", ["1"])
@@ -117,8 +117,8 @@ private func newPartition(
     }
 
     /// `VENCEJO_ROOMS=5000000` makes it five million rooms.
-    @Test("rooms that are used once each take no more memory, however many there were")
-    func flat() throws {
+    @Test("memory stays flat however many single-use rooms there have been")
+    func flatMemory() throws {
         let wanted = ProcessInfo.processInfo.environment["VENCEJO_ROOMS"].flatMap { Int($0) } ?? 300_000
         var state = PartitionState(partition: PartitionID(0), tailBytesMax: 256 << 10)
         var effects: [PartitionState.Effect] = []
@@ -176,7 +176,7 @@ private func newPartition(
     }
 
     @Test(
-        "any mix of publishes, ends, cursors, housekeeping and restarts: replicas agree, and a position is one message"
+        "replicas agree and positions stay unique under random publishes, deletions, cursors, expiry and restarts"
     )
     func anyMix() throws {
         for seed in 0..<(UInt64(40)) {
@@ -246,7 +246,7 @@ private func newPartition(
         #expect(partition.head("room").first == 3)
     }
 
-    @Test("messages that are moved keep their offsets and times, and are read from wherever they lie")
+    @Test("moved messages keep their offsets and timestamps, and are read from their new location")
     func moving() throws {
         var partition = try newPartition(tail: 0)
         var expected: [(UInt64, String)] = []
@@ -268,7 +268,7 @@ private func newPartition(
         try partition.sweep()
         #expect(partition.state.logFloor == LogIndex(partition.log.count), "one entry has everything")
         #expect(try partition.read("long:a", from: 1).map(\.1) == expected.map(\.1))
-        // Their time runs on: the oldest are over first.
+        // Moved messages keep their age: the oldest expire first.
         partition.now += 30 * 24 * 3_600_000 - 60_000
         try partition.entry { $0.housekeeping() }
         let head = partition.head("long:a")
@@ -279,7 +279,7 @@ private func newPartition(
         #expect(partition.head("long:a").first == head.next)
     }
 
-    @Test("a look at what is due finds what a look at every room finds")
+    @Test("the expiry queue finds the same rooms as a full scan")
     func due() throws {
         var random = Xoshiro256(seed: 9)
         for format in [PartitionState.firstFormat, PartitionState.newestFormat] {

@@ -3,7 +3,7 @@ import Rooms
 import Testing
 
 extension Partition {
-    /// Sends a part whose messages have their offsets as texts, and returns the room's last position.
+    /// Sends a part in which each payload is the message's offset, and returns the room's last position.
     @discardableResult
     fileprivate mutating func store(
         _ room: String,
@@ -34,8 +34,8 @@ extension Partition {
 
 /// Rooms that are taken over from another system.
 @Suite struct RoomPartTests {
-    @Test("a room keeps its epoch, offsets, cursors and idempotency keys, and goes on behind them")
-    func goesOn() throws {
+    @Test("an imported room keeps its epoch, offsets, cursors and idempotency keys, and continues from them")
+    func continues() throws {
         var partition = try Partition()
         try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
         let cursor = RoomPart.Cursor(consumer: ConsumerName.make("phone".utf8, of: Array("ann".utf8)), offset: 8)
@@ -48,7 +48,7 @@ extension Partition {
         #expect(partition.state.cursor(cursor.consumer, in: RoomName("a")) == 8)
     }
 
-    @Test("a consumer without a user belongs to the first who comes, and a later pass moves consumers only forward")
+    @Test("an unowned cursor goes to its first user, and a later pass only moves cursors forward")
     func consumers() throws {
         var partition = try Partition()
         try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
@@ -92,7 +92,7 @@ extension Partition {
         #expect(partition.head("a") == RoomHead(epoch: 50, first: 4, next: 4))
     }
 
-    @Test("random parts, gaps, sweeps and snapshots leave every room as a model says", arguments: 1...UInt64(30))
+    @Test("every room matches a model after random parts, gaps, sweeps and snapshots", arguments: 1...UInt64(30))
     func random(seed: UInt64) throws {
         var random = Xoshiro256(seed: seed)
         var partition = try Partition(namespaces: [NamespacePolicy(retentionCount: 150)], tail: 0)
@@ -110,7 +110,7 @@ extension Partition {
                 (first, next) = (next + count, next + count)
                 try partition.store(room, next..<next)
             } else {
-                // The clocks of those who have written the messages differ.
+                // The publishers' clocks differ.
                 try partition.store(room, next..<(next + count), age: UInt64(random.below(50)))
                 try partition.store(room, next..<(next + count))
                 next += count

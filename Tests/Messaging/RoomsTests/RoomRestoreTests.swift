@@ -25,7 +25,7 @@ import Testing
         return selected.offsets.sorted()
     }
 
-    @Test("an original stands for itself, and a copy for the oldest message with its content")
+    @Test("an original matches itself, and a restored message matches the oldest one with the same content")
     func equalContents() {
         #expect(Self.missing("aba", Self.messages("a", from: 3)) == [1, 2])
         #expect(Self.missing("aba", Self.messages("xa", from: 9, timeToLive: 5)) == [2, 3])
@@ -52,7 +52,7 @@ import Testing
         for call in calls { #expect(throws: DecodeError.self) { try RestoreCall(decoding: call.encoded()) } }
     }
 
-    @Test("calls and answers are read as they were written")
+    @Test("calls and answers survive a round trip")
     func roundTrip() throws {
         let (room, place) = (RoomName([0xff]), SchedulePlace(due: 5, serial: 6))
         for call in [RestoreCall.history(room, after: 3, limit: .max), .scheduled(room, after: place)] {

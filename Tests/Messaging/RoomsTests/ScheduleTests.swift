@@ -11,7 +11,7 @@ extension Partition {
         return outcome
     }
 
-    /// The message's text is its id, unless it has another one.
+    /// The payload defaults to the message's id.
     @discardableResult
     fileprivate mutating func schedule(
         _ id: String,
@@ -44,7 +44,7 @@ extension Partition {
     fileprivate func texts(_ room: String = "a") throws -> [String] { try read(room, from: 1).map(\.1) }
 }
 
-/// Messages that wait for their time, and histories that are removed.
+/// Scheduling messages and clearing histories.
 @Suite struct ScheduleTests {
     private let room = RoomName("a")
 
@@ -55,7 +55,7 @@ extension Partition {
         return partition
     }
 
-    @Test("messages are published at their time and not before, those of one moment in the order of their scheduling")
+    @Test("messages are published when due and not before; ties go in the order of scheduling")
     func order() throws {
         var partition = try make()
         #expect(try partition.schedule("late", after: 200) == .scheduled(partition.now + 200))
@@ -69,7 +69,7 @@ extension Partition {
         #expect(try partition.texts().last == "late" && partition.state.scheduledCount == 0)
     }
 
-    @Test("a release has no effect if its message was cancelled, replaced or released while it was on its way")
+    @Test("a release has no effect if its message was cancelled, replaced or released while it was in flight")
     func overtaken() throws {
         var partition = try make()
         for id in ["cancelled", "replaced", "kept"] { try partition.schedule(id, after: 0) }
@@ -85,7 +85,7 @@ extension Partition {
         #expect(try partition.texts() == ["first", "kept", "moved"])
     }
 
-    @Test("an order that arrives again gets its first outcome, and a request that is repeated late is published once")
+    @Test("a resent operation gets its first outcome, and a request that is retried late is published once")
     func repeats() throws {
         var partition = try make()
         try partition.schedule("x", after: 10)
@@ -102,7 +102,7 @@ extension Partition {
         #expect(try partition.texts() == ["y"] && partition.state.scheduledCount == 0)
     }
 
-    @Test("a snapshot has the messages, also those that an owner has taken, and a former owner gets them back")
+    @Test("a snapshot includes messages that an owner has taken, and a former owner gets them back")
     func snapshot() throws {
         var partition = try make()
         let unused = partition.state.encodeSnapshot()
@@ -121,7 +121,7 @@ extension Partition {
         #expect(try other.texts() == ["b", "c", "d"] && other.state.digest == partition.state.digest)
     }
 
-    @Test("a message whose room cannot be created waits until there is a place for it")
+    @Test("a message whose room cannot be created waits until the partition has capacity")
     func crowded() throws {
         var partition = try make(limits: RoomLimits(roomsPerPartition: 1))
         try partition.publish("other", ["1"])
@@ -134,7 +134,7 @@ extension Partition {
         #expect(try partition.texts() == ["x"])
     }
 
-    @Test("a full schedule refuses more, but still takes a replacement, and has room again after a cancellation")
+    @Test("a full schedule refuses new messages, accepts a replacement, and has space again after a cancellation")
     func full() throws {
         var partition = try make()
         let large = String(repeating: "x", count: Schedule.bytesMax / 4)

@@ -105,7 +105,7 @@ extension Partition {
     }
 
     @Test(
-        "replicas decide alike and have the same snapshots, whenever they enter their backlogs",
+        "replicas have the same outcomes and snapshots, regardless of when they flush their backlogs",
         arguments: 0..<UInt64(3)
     )
     func backlog(seed: UInt64) throws {
@@ -131,12 +131,12 @@ extension Partition {
         #expect(lazy.state.tableBytes == eager.state.tableBytes && refused > 0)
     }
 
-    @Test("keys of any bytes and lengths are in the order of their bytes", arguments: 0..<UInt64(3))
+    @Test("keys of any content and length are sorted bytewise", arguments: 0..<UInt64(3))
     func order(seed: UInt64) {
         var (table, chance) = (KeyedTable(), Xoshiro256(seed: seed))
         var model: [[UInt8]: UInt64] = [:]
         for offset in 1...UInt64(6000) {
-            // Zeros look like the end of a short key, and long keys begin alike.
+            // Zeros look like the padding of a short key, and long keys share a prefix.
             let start = [UInt8](repeating: 0, count: Int(chance.below(20)))
             let key = start + (0...chance.below(4)).map { _ in [0, 1, 0x80, 0xff][Int(chance.below(4))] }
             let isRemoval = chance.below(offset < 4000 ? 5 : 1) == 0
@@ -152,7 +152,7 @@ extension Partition {
         }
     }
 
-    @Test("a change whose condition does not hold takes no offset, also when the history is read from the log")
+    @Test("a change whose condition fails uses no offset, even when the history is read from the log")
     func conditions() throws {
         var partition = try Partition(tail: 0)
         let a = Array("a".utf8)
@@ -183,7 +183,7 @@ extension Partition {
         #expect(try partition.read("t", from: 1).map(\.1) == ["1", "1", "2", "null", "3"])
     }
 
-    @Test("a full table takes changes and removals but no new key, and a cleared one is empty at once")
+    @Test("a full table accepts updates and removals but no new key, and a cleared one is empty immediately")
     func limit() throws {
         var partition = try Partition()
         let terms = TableTerms(keysMax: 2)
@@ -196,7 +196,7 @@ extension Partition {
         #expect(try partition.rows() == ["b=3"] && partition.keyCount == 1 && partition.head("t").next == 6)
     }
 
-    @Test("keys outlive the retention of their room, which only ends without them")
+    @Test("keys outlive their room's retention, and keep the room from being deleted")
     func retention() throws {
         var partition = try Partition(namespaces: [NamespacePolicy(retentionMilliseconds: 1000)])
         try partition.entry { $0.adopt(format: PartitionState.newestFormat) }

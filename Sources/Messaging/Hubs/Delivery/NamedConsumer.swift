@@ -5,7 +5,7 @@ final class NamedConsumer {
     let name: [UInt8]
     var details: CursorDetails
     /// This message has used up its attempts. Nothing is delivered until it is settled, because the acknowledgement of
-    /// a later one would pass it before its dead letter is stored.
+    /// a later one would move the cursor past it before its dead letter is stored.
     var exhaustedOffset: UInt64 = 0
 
     init?(_ options: SubscribeOptions) {

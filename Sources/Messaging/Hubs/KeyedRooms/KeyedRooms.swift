@@ -1,6 +1,6 @@
 import Rooms
 
-/// Tells which rooms are tables: those of keyed namespaces, and those in which the nodes keep one.
+/// Determines which rooms are keyed: those in keyed namespaces, and those whose tables the nodes maintain themselves.
 package struct KeyedRooms: Sendable {
     private let names: Set<RoomName>
     /// Nil if no namespace is keyed.

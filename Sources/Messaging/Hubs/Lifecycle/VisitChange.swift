@@ -1,13 +1,13 @@
 import Rooms
 
-/// A connection has begun or ended, or it has joined or left a room. It becomes an event of the lifecycle room.
+/// A connection has opened or closed, or it has joined or left a room. It becomes an event of the lifecycle room.
 package struct VisitChange: Sendable {
     /// The id of the connection.
     package let client: [UInt8]
     /// Nil if it is about the connection itself.
     package let room: RoomName?
     package let isEnd: Bool
-    /// The members of the event's JSON object, without braces and without the name of the event.
+    /// The fields of the event's JSON object, without braces and without the name of the event.
     package let details: [UInt8]
 
     package init(client: [UInt8], room: RoomName?, isEnd: Bool, details: [UInt8]) {

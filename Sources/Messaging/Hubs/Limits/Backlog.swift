@@ -1,8 +1,9 @@
 /// The publishes and commands that a node has accepted and that their owners have not answered yet, as one shard sees
 /// them. All shards draw on one budget, so it does not matter how many there are, or which of them is busy.
 ///
-/// There are two thresholds. Above the first, the node is *backed up*, and reads one request of each connection at a
-/// time. Only if that is not enough does the backlog become *full*, and further requests are refused.
+/// There are two thresholds. Above the first, the node is *backed up*, and applies backpressure: it reads one request
+/// from each connection at a time. Only if that is not enough does the backlog become *full*, and further requests are
+/// refused.
 package struct Backlog {
     package struct Amount: Equatable, Sendable {
         package var commands: Int
@@ -36,7 +37,7 @@ package struct Backlog {
         )
     }
 
-    /// Joins the other shards of the node.
+    /// Shares the totals with the other shards of the node.
     package mutating func share(commands: any SharedCount, bytes: any SharedCount) { shared = (commands, bytes) }
 
     package var isFull: Bool { total.commands >= limit.commands || isOutOfMemory }
@@ -47,9 +48,9 @@ package struct Backlog {
             || total.bytes - Backlog.overdraft.bytes >= limit.bytes
     }
 
-    /// - Parameter coming: what is on its way to a relay, and not counted yet.
-    func isBackedUp(with coming: Amount) -> Bool {
-        total.commands + coming.commands >= highWater.commands || total.bytes + coming.bytes >= highWater.bytes
+    /// - Parameter uncounted: the publishes that have not reached a relay yet.
+    func isBackedUp(with uncounted: Amount) -> Bool {
+        total.commands + uncounted.commands >= highWater.commands || total.bytes + uncounted.bytes >= highWater.bytes
     }
 
     /// One of this shard's queues has changed its size.
@@ -57,11 +58,11 @@ package struct Backlog {
         let (commands, bytes) = (new.commands - old.commands, new.bytes - old.bytes)
         total = Amount(commands: total.commands + commands, bytes: total.bytes + bytes)
         unshared = Amount(commands: unshared.commands + commands, bytes: unshared.bytes + bytes)
-        assert(total.commands >= 0 && total.bytes >= 0, "only what was counted is taken off")
+        assert(total.commands >= 0 && total.bytes >= 0, "only what was counted is subtracted")
         if unshared.bytes >= Backlog.exchangeBytes { exchange() }
     }
 
-    /// Tells the other shards of this shard's changes, and learns of theirs.
+    /// Adds this shard's changes to the shared totals, and picks up those of the other shards.
     package mutating func exchange() {
         guard let shared else { return }
         if unshared != Amount() {

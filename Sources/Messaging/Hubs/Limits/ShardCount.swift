@@ -4,7 +4,7 @@ package protocol BoundedCount: SharedCount, Sendable {
     func increment(upTo limit: Int) -> Bool
 }
 
-/// One shard's part of a count whose limit holds for the node, however clients are spread over its shards.
+/// One shard's part of a count whose limit applies to the whole node, however clients are spread over its shards.
 package struct ShardCount {
     private let shared: (any BoundedCount)?
     package private(set) var ofShard = 0

@@ -1,7 +1,7 @@
 import DequeModule
 
-/// Limits how much work that can fall due at once a shard does in one turn of its event loop. The rest waits for later
-/// turns, in order, so that heartbeats and other clients are served in between.
+/// Limits how much a shard does in one turn of its event loop when a lot of work falls due together. The rest waits for
+/// later turns, in order, so that heartbeats and other clients are served in between.
 ///
 /// Work is counted, not timed, so the simulator sees the same behaviour. One unit is about the cost of publishing a
 /// small message. Each kind of work has a share of its own, so that none can starve another. A job is never
@@ -10,7 +10,7 @@ package final class WorkBudget {
     package enum Share: Int, CaseIterable, Sendable {
         /// What owners publish by themselves: scheduled messages, expired rows, and the clients of lost nodes.
         case timers
-        /// Expiry of messages, ending of rooms, log sweeps and their snapshots.
+        /// Expiry of messages, deletion of rooms, log sweeps and their snapshots.
         case cleanup
         /// Committed entries.
         case applying
@@ -20,7 +20,7 @@ package final class WorkBudget {
         case departures
     }
 
-    /// Is given the units that are left, at least 1, and returns how many it has used.
+    /// Receives the units that are left, at least 1, and returns how many it has used.
     package typealias Job = (_ units: Int) -> Int
 
     /// Clients wait for these, so they are renewed in every turn. The others are only renewed with a tick, which leaves
@@ -41,7 +41,7 @@ package final class WorkBudget {
         left = Share.allCases.map { _ in limit }
     }
 
-    /// The cost of copying, checking or sending so many bytes.
+    /// The cost of copying, checking or sending this many bytes.
     package static func units(bytes: Int) -> Int { bytes >> 9 }
 
     // MARK: Spending
@@ -50,7 +50,7 @@ package final class WorkBudget {
 
     package func spend(_ units: Int, on share: Share) { left[share.rawValue] -= units }
 
-    /// Runs the job at once if the share allows it and no other job comes first. Otherwise the job waits.
+    /// Runs the job immediately if the share allows it and no other job comes first. Otherwise the job waits.
     package func perform(_ share: Share, _ job: @escaping Job) {
         guard allows(share), waiting[share.rawValue].isEmpty, !isRunning else { return enqueue(share, job) }
         run(job, share)
@@ -74,13 +74,13 @@ package final class WorkBudget {
         isRunning = true
         let units = job(max(1, left[share.rawValue]))
         isRunning = false
-        // A job that queues itself again must not keep the loop for ever.
+        // A job that queues itself again must not monopolize the event loop.
         spend(max(1, units), on: share)
     }
 
     // MARK: Turns
 
-    /// True if the next turn should follow at once, rather than with the next input or tick.
+    /// True if the next turn should follow immediately, rather than with the next input or tick.
     package var needsTurn: Bool { waitingCount > 0 && WorkBudget.urgent.contains { !waiting[$0.rawValue].isEmpty } }
 
     package func renewForTurn() {

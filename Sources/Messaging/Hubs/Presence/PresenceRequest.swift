@@ -1,7 +1,7 @@
 import Primitives
 import Rooms
 
-/// What a hub tells or asks a relay about the members of a room.
+/// A hub's update or query to a relay about the members of a room.
 package enum PresenceRequest: Sendable {
     /// Replaces a member with the same id.
     case join(RoomName, PresenceMember)
@@ -18,11 +18,11 @@ package enum PresenceRequest: Sendable {
 
 /// Why there is no answer to a `PresenceQuery`.
 package enum PresenceError: Error, Equatable, Sendable {
-    /// Some node of the cluster may not know presence.
+    /// Some node of the cluster may not support presence.
     case featureLevel
     /// The partition has no owner with a majority.
     case noQuorum
-    /// Too many questions wait for their answers.
+    /// Too many queries are in flight.
     case busy
     case timeout
 }

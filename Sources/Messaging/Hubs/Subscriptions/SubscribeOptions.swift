@@ -1,7 +1,7 @@
 import Primitives
 import Rooms
 
-/// Where and how a subscription begins.
+/// Where and how a subscription starts.
 package struct SubscribeOptions: Sendable {
     /// Continue after this position.
     package var recover: Position?
@@ -15,10 +15,10 @@ package struct SubscribeOptions: Sendable {
     /// See `CursorDetails` for these two.
     package var author = Author.unknown
     package var backlogLimit: UInt64 = 0
-    /// If the consumer's first message has failed this often, it is not delivered, and later ones wait until the caller
-    /// has acknowledged it.
+    /// If the consumer's first message has failed this many times, it is not delivered, and later ones wait until the
+    /// caller has acknowledged it.
     package var maxAttempts = Int.max
-    /// The subscription only begins once the room's owner has counted it.
+    /// The subscription only starts once the room's owner has counted it.
     package var isCounted: Bool
     /// How long the start of the subscription may take.
     package var timeout: Timeout
@@ -69,7 +69,7 @@ package struct SubscribeResult: Sendable {
     package var recovered: Bool
     /// The messages that are missing after the requested position.
     package var gap: Gap?
-    /// How often the named consumer has failed to process the message after `offset`.
+    /// How many times the named consumer has failed to process the message after `offset`.
     package var failedAttempts = 0
 
     package init(
@@ -98,7 +98,7 @@ package struct Gap: Equatable, Sendable {
     package enum Reason: UInt8, Sendable {
         /// Retention has removed them.
         case trimmed
-        /// The room's history has started anew.
+        /// The room's history has restarted in a new epoch.
         case epoch
     }
 

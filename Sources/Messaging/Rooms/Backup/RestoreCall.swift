@@ -1,14 +1,14 @@
 import Primitives
 
-/// What `vencejo restore` asks of a node's admin port. Names and messages travel as they are stored, because no client
-/// protocol can carry all of them.
+/// A request from `vencejo restore` to a node's admin port. Names and messages are sent in their stored form, because
+/// no client protocol can represent all of them.
 package enum RestoreCall: Equatable, Sendable {
     case history(RoomName, after: UInt64, limit: Int)
     case scheduled(RoomName, after: SchedulePlace)
     case publish([PublishCommand])
     case operation([RoomOperation])
 
-    /// The most commands in one call.
+    /// The maximum number of commands in one call.
     package static let commandLimit = 256
 
     package func encoded() -> [UInt8] {
@@ -69,10 +69,10 @@ package enum RestoreCall: Equatable, Sendable {
 
     private static func readOperations(_ reader: inout ByteReader) throws(DecodeError) -> [RoomOperation] {
         var operations: [RoomOperation] = []
-        for _ in 0..<(try reader.readCount(limit: commandLimit, "orders")) {
-            let count = try reader.readCount(limit: reader.remaining, "order")
+        for _ in 0..<(try reader.readCount(limit: commandLimit, "room operations")) {
+            let count = try reader.readCount(limit: reader.remaining, "room operation")
             let operation = try RoomOperation(decoding: try reader.readRaw(count: count))
-            guard case .schedule(_, let message, _) = operation else { throw .malformed("order") }
+            guard case .schedule(_, let message, _) = operation else { throw .malformed("room operation") }
             _ = try MessageBody(decoding: message.body[...])
             operations.append(operation)
         }
@@ -80,7 +80,7 @@ package enum RestoreCall: Equatable, Sendable {
     }
 }
 
-/// The answer to a `RestoreCall`. Each call fills its own members.
+/// The answer to a `RestoreCall`. Each call sets only the fields that belong to it.
 package struct RestoreAnswer: Equatable, Sendable {
     /// For `history`: the room's last offset, its limits (0: none), and a page of its messages.
     package var top: UInt64 = 0

@@ -1,9 +1,9 @@
 import Primitives
 
 /// The kinds of state that a cluster keeps for its clients. Snapshots of rooms and their digests, drills, reports and
-/// `restore --rooms` switch over this list, so the compiler names every place that a new kind concerns.
+/// `restore --rooms` switch over this list, so the compiler points out every place that must handle a new kind.
 ///
-/// Snapshots have the kinds in this order. The raw values are members of the JSON report of a restore.
+/// Snapshots store the kinds in this order. The raw values are field names in the JSON report of a restore.
 package enum StateKind: String, CaseIterable, Sendable {
     case rooms
     case messages
@@ -15,12 +15,12 @@ package enum StateKind: String, CaseIterable, Sendable {
     case keys
     /// Libraries of Redis functions.
     case functions = "function_libraries"
-    /// Of Redis clients.
+    /// The ACL users of Redis clients.
     case users
     /// Users whose tokens are revoked.
     case revocations
 
-    /// The plural, for people.
+    /// The human-readable name, in the plural.
     package var title: String { rawValue.split(separator: "_").joined(separator: " ") }
 }
 
@@ -45,7 +45,7 @@ package struct StateTally: Equatable, Sendable {
 }
 
 extension StateTally {
-    /// Adds what a partition of rooms has of one kind. Epochs are left out, because a restore renews them.
+    /// Adds a room partition's state of one kind. Epochs are left out, because a restore replaces them.
     package mutating func add(_ kind: StateKind, of state: PartitionState) {
         func eachRoom(
             _ count: (PartitionState.Room) -> Int,

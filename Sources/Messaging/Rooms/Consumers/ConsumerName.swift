@@ -1,10 +1,10 @@
-/// The name under which a room stores the position of a consumer. It belongs to a user: Carl's `phone` is another one
-/// than Ann's. Consumers that share a position, and clients without a user, have the name alone.
+/// The name under which a room stores the position of a consumer. It is scoped to a user: Carl's `phone` is not the
+/// same consumer as Ann's. Shared consumers, and clients without a user, use the bare name.
 package enum ConsumerName {
     /// Separates the name from the user. Names that clients choose do not contain it.
     package static let separator: UInt8 = 0
 
-    /// The longest name with its user. Of a longer user, the beginning counts.
+    /// The maximum length of a name together with its user. A longer user id is truncated.
     package static let limit = 2048
 
     package static func make(_ name: some Collection<UInt8>, of user: [UInt8]) -> [UInt8] {

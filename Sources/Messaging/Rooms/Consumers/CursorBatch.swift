@@ -1,12 +1,12 @@
-/// Positions of consumers that are sent or stored together a little later. Only the last one of each consumer counts.
+/// Collects the positions of consumers, to send or store them together. Only the latest one of each consumer is kept.
 package struct CursorBatch {
     private struct Owner: Hashable {
         var room: RoomName
         var consumer: [UInt8]
     }
 
-    /// More than acknowledge between two batches. Positions of further consumers are left out: until their next
-    /// acknowledgement, messages may be delivered again, but none is lost.
+    /// This is more than the number of consumers expected to acknowledge between two batches. Positions of any further
+    /// consumers are dropped: until their next acknowledgement, messages may be delivered again, but none is lost.
     private static let limit = 65_536
 
     private var updates: [CursorUpdate] = []
@@ -34,7 +34,7 @@ package struct CursorBatch {
         places[Owner(room: room, consumer: consumer)].map { updates[$0] }
     }
 
-    /// Empties the batch, and returns the positions in the order in which their consumers came.
+    /// Empties the batch, and returns the positions in the order in which their consumers first appeared.
     package mutating func take() -> [CursorUpdate] {
         let taken = updates
         updates.removeAll(keepingCapacity: true)

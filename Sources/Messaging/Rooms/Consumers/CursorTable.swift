@@ -8,7 +8,7 @@ struct CursorTable: Sendable {
         var lastTime: Timestamp
         /// The room has begun a new epoch since this cursor last moved.
         var isOfFormerEpoch = false
-        /// From a time when cursors had no users. It belongs to the first one who uses it.
+        /// Stored before cursors belonged to users. The first user to use it becomes its owner.
         var isUnowned = false
         var details = CursorDetails()
     }
@@ -20,11 +20,11 @@ struct CursorTable: Sendable {
         case full
     }
 
-    /// Tables up to this size have no index and are searched.
+    /// Up to this many cursors are searched linearly, without an index.
     private static let short = 16
 
     private(set) var rows: [Cursor] = []
-    /// Row numbers by consumer. Empty for short tables.
+    /// Row numbers by consumer. Empty while there are few cursors.
     private var places: [[UInt8]: Int] = [:]
     /// The numbers of the rows with a backlog limit.
     private var holding: [Int] = []
@@ -56,7 +56,7 @@ struct CursorTable: Sendable {
         places.isEmpty ? rows.firstIndex { $0.consumer == consumer } : places[consumer]
     }
 
-    /// Where the consumer's position is if it has been stored without its user.
+    /// The index of a cursor with the consumer's name that was stored without a user.
     private func unowned(_ consumer: [UInt8]) -> Int? {
         let name = ConsumerName.withoutUser(consumer)
         guard name.count < consumer.count, let place = place(of: name), rows[place].isUnowned else { return nil }
@@ -109,7 +109,8 @@ struct CursorTable: Sendable {
         }
     }
 
-    /// Takes a cursor from another system, unless the one of the same name is further, or there are too many.
+    /// Imports a cursor from another system, unless the one with the same name is further ahead, or the limit is
+    /// reached.
     mutating func adopt(_ cursor: Cursor, limit: Int) {
         if let place = place(of: cursor.consumer) {
             guard cursor.offset >= rows[place].offset || rows[place].isOfFormerEpoch else { return }
@@ -136,7 +137,8 @@ struct CursorTable: Sendable {
         for row in rows.indices { rows[row].isOfFormerEpoch = true }
     }
 
-    /// From now on, cursors belong to users.
+    /// Marks all existing cursors as unowned. Called when the partition adopts the format in which cursors belong to
+    /// users.
     mutating func disown() {
         for row in rows.indices { rows[row].isUnowned = true }
     }

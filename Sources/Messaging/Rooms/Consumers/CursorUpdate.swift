@@ -1,6 +1,7 @@
 import Primitives
 
-/// How often a consumer has been given a message without acknowledging it. Of two counts, the greater is the newer.
+/// How many times a message was delivered to a consumer without being acknowledged. Values only grow, so the greater of
+/// two is the more recent.
 package struct FailedAttempts: Comparable, Sendable {
     package var offset: UInt64
     package var count: UInt32

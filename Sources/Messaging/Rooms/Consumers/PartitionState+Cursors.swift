@@ -22,14 +22,14 @@ extension PartitionState {
         var update = update
         update.consumer = knownName(of: update.consumer)
         let position = update.position
-        // An acknowledgement that arrives after its room has ended must not create the room again.
+        // An acknowledgement that arrives after its room was deleted must not create the room again.
         if format > PartitionState.firstFormat, head(of: update.room).epoch != position.epoch { return false }
         // A consumer may have a cursor in a room that never had a message.
         guard let slot = room(update.room, by: update.details.author), rooms[slot].epoch == position.epoch,
             position.offset < rooms[slot].next
         else { return false }
         let changesHolds = update.details.backlogLimit > 0 || rooms[slot].isHeld
-        // A hold must not bring back expired messages, which a sweep may have passed over already.
+        // A hold must not bring back expired messages, which a sweep may have skipped already.
         if changesHolds { expire(slot) }
         defer { if changesHolds { expire(slot) } }
         if let hasMoved = rooms[slot].cursors.use(update, at: now, restarts: format >= PartitionState.userFormat) {
@@ -78,8 +78,9 @@ extension PartitionState {
         row(consumer, in: room)?.isOfFormerEpoch ?? false
     }
 
-    /// The update that makes a cursor without a user belong to the first one who subscribes with it. Nil if it needs
-    /// none. A cursor of a former epoch is claimed later, when the subscription that announces the new one stores it.
+    /// Returns the update that assigns an unowned cursor to the first user who subscribes with it, or nil if none is
+    /// needed. A cursor of a former epoch is claimed later, when the subscription that announces the new epoch stores
+    /// it.
     package func claim(of consumer: [UInt8], in room: RoomName) -> CursorUpdate? {
         guard let cursor = row(consumer, in: room), cursor.isUnowned, !cursor.isOfFormerEpoch else { return nil }
         let position = Position(epoch: head(of: room).epoch, offset: cursor.offset)

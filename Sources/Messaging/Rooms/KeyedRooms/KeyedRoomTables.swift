@@ -2,24 +2,24 @@ import Primitives
 
 /// The tables of a partition's keyed rooms, by the rooms' slots.
 ///
-/// To find a row in a large table takes about as long as all the rest of a publish, and most changes are decided
-/// without it. They wait in a *backlog*, and are entered together, usually after their answers have been sent.
-/// Whatever reads a table enters them first, so nothing depends on how long they have waited.
+/// Finding a row in a large table takes about as long as the rest of a publish, and most changes can be decided without
+/// that lookup. They wait in a *backlog* and are flushed to the tables in batches, usually after their replies have
+/// been sent. Every read flushes the backlog first, so the delay is never visible.
 struct KeyedRoomTables: Sendable {
-    /// So many rows are looked up together. More would push each other out of the nearest cache.
+    /// The number of rows to look up together. More would evict each other from the L1 cache.
     private static let step = 32
-    /// The most bytes of the rows in the backlog.
+    /// The maximum size of the rows in the backlog.
     private static let backlogBytes = 256 << 10
 
     private var tables: [Int: KeyedTable] = [:]
     /// The rows that wait to be set, and the room of each. None of them can leave a table empty.
     private var backlog: [NewRow] = []
     private var slots: [Int] = []
-    /// The memory in which they are encoded.
+    /// The buffer that holds the encoded rows.
     private var memory: [UInt8] = []
-    /// So many rows at the beginning of the backlog have been entered.
+    /// The number of rows at the front of the backlog that are already in their tables.
     private var entered = 0
-    /// The keys of all tables, and the size of their messages. Rows in the backlog count as if they replaced none.
+    /// The number of keys in all tables, and the size of their messages. Rows in the backlog are counted as new keys.
     private var keyCount = 0
     private(set) var byteCount = 0
 
@@ -46,7 +46,7 @@ struct KeyedRoomTables: Sendable {
 
     // MARK: Changing
 
-    /// Sets or removes the row that the publication names, and returns whether the room has any rows afterwards.
+    /// Sets or removes the row with the publication's key, and returns whether the room has any rows afterwards.
     mutating func apply(_ publication: Publication, timeToLive: UInt64, in slot: Int) -> Bool {
         let (offset, timestamp) = (publication.offset, publication.timestamp)
         if publication.body.withUnsafeBytes({ postpone($0, offset, timestamp, timeToLive, slot) }) { return true }
@@ -79,7 +79,7 @@ struct KeyedRoomTables: Sendable {
 
     private var backlogEnd: Int { backlog.last?.whole.upperBound ?? 0 }
 
-    /// Enters the oldest rows of the backlog. This takes some microseconds.
+    /// Flushes the oldest rows of the backlog. This takes a few microseconds.
     mutating func enterSome() {
         let limit = min(entered + KeyedRoomTables.step, backlog.count)
         var rows: [NewRow] = []
@@ -118,7 +118,7 @@ struct KeyedRoomTables: Sendable {
         while hasBacklog { enterSome() }
     }
 
-    /// Lets all rows of a room expire, and returns the number of its keys. Nil if it has no table.
+    /// Expires all rows of a room, and returns the number of its keys. Nil if it has no table.
     mutating func clear(_ slot: Int, upTo offset: UInt64) -> Int? {
         guard let count = table(in: slot)?.count else { return nil }
         change(slot) { $0.clear(upTo: offset) }
@@ -140,7 +140,7 @@ struct KeyedRoomTables: Sendable {
         return copy.tables.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
 
-    /// Returns false if the room has a table already.
+    /// Returns false if the room already has a table.
     mutating func restore(_ table: KeyedTable, in slot: Int) -> Bool {
         guard tables[slot] == nil else { return false }
         if !table.isEmpty { tables[slot] = table }

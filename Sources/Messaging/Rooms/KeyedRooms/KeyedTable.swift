@@ -2,21 +2,22 @@ import Primitives
 
 /// The newest publication of each key of a room.
 ///
-/// Rows are sorted by key, so a page goes on where the last one has ended, whatever has changed in between and
-/// whichever node answers. They lie one after the other in small blocks: a row takes about 20 bytes besides its
-/// message, and a snapshot shares all blocks that do not change while it is written.
+/// Rows are sorted by key, so a page continues where the previous one ended, whatever has changed in between and
+/// whichever node answers. They are packed into small blocks: a row takes about 20 bytes in addition to its message,
+/// and a snapshot shares all blocks that do not change while it is written.
 package struct KeyedTable: Sendable {
     /// The limit for all tables of a partition. It decides outcomes, so it may only change with a feature level.
     package static let bytesMax = 256 << 20
 
-    /// None is empty.
+    /// No block is empty.
     private var blocks: [RowBlock] = []
-    /// Of the key that each block began with when it was made. With these, a search among thousands of blocks mostly
-    /// touches only one. They stay as they are, because later keys get into the blocks by them.
+    /// For each block, the `TableKey.fence` of its first key at the time it was created. With these, a search among
+    /// thousands of blocks usually touches only one. They are never updated, because they determine which block a later
+    /// key belongs in.
     private var fences: [UInt128] = []
     private var rowCount = 0
     package private(set) var byteCount = 0
-    /// Rows up to this offset have been cleared, and so many of them still wait for their removal.
+    /// Rows up to offset `upTo` have been cleared, and `count` of them have yet to be removed.
     private var cleared: (upTo: UInt64, count: Int) = (0, 0)
 
     package init() {}
@@ -109,7 +110,7 @@ package struct KeyedTable: Sendable {
         }
     }
 
-    /// Returns the block in which the key's row is, or belongs. It is probably `guess`.
+    /// Returns the block that contains the key's row, or that it belongs in. `guess` is tried first.
     private func block(for key: TableKey, fence: UInt128, guess: Int = 0) -> Int {
         var (low, high) = (0, fences.count)
         if guess < high, fences[guess] < fence { low = guess }
@@ -125,7 +126,7 @@ package struct KeyedTable: Sendable {
 
     // MARK: Changing
 
-    /// Sets or removes the row that the publication names. With a `timeToLive` of 0, the row stays until it is removed.
+    /// Sets or removes the row with the publication's key. With a `timeToLive` of 0, the row stays until it is removed.
     package mutating func apply(_ publication: Publication, timeToLive: UInt64 = 0) {
         publication.body.withUnsafeBytes { body in
             withUnsafeTemporaryAllocation(byteCount: body.count + TableRow.overheadMax, alignment: 1) { memory in
@@ -139,21 +140,23 @@ package struct KeyedTable: Sendable {
         }
     }
 
-    /// Sets the rows in their order. In a large table, a few dozen together take much less time than each alone.
+    /// Sets the rows in order. In a large table, setting a few dozen together is much faster than setting them one by
+    /// one.
     mutating func set(_ rows: UnsafeMutableBufferPointer<NewRow>, in memory: UnsafeRawBufferPointer) {
         if rows.count > 1, blocks.count >= 64 { prefetch(rows) }
         for row in rows { set(row, in: memory) }
     }
 
-    /// Guesses the block of each row, and loads what its change will read. The steps of one search depend on each
-    /// other, but those of several do not, so that their waits for memory overlap when all take each step together.
+    /// Guesses the block of each row, and prefetches the memory that its change will read. The steps of one search
+    /// depend on each other, but different searches are independent. Running them in lockstep therefore overlaps their
+    /// cache misses.
     private func prefetch(_ rows: UnsafeMutableBufferPointer<NewRow>) {
         fences.withUnsafeBufferPointer { fences in
             let last = fences.count - 1
             for bit in (0..<(Int.bitWidth - last.leadingZeroBitCount)).reversed() {
                 for step in rows.indices {
                     let isAfter = fences[min(rows[step].guess | 1 &<< bit, last)] <= rows[step].fence
-                    // A shift, because other ways to say this become a branch that is guessed wrong every other time.
+                    // Written as a shift, because other forms compile to a branch that is mispredicted half the time.
                     rows[step].guess |= (isAfter ? 1 : 0) &<< bit
                 }
             }
@@ -193,7 +196,7 @@ package struct KeyedTable: Sendable {
         fences.replaceSubrange(range, with: others.map { $0.withFirstKey(\.fence) })
     }
 
-    /// Lets all rows expire. They are gone for readers at once, while subscribers get a removal for each.
+    /// Expires all rows. Readers stop seeing them immediately, and subscribers get a removal for each.
     mutating func clear(upTo offset: UInt64) {
         cleared = (offset, rowCount)
         for block in blocks.indices { blocks[block].due = 0 }
@@ -201,7 +204,8 @@ package struct KeyedTable: Sendable {
 
     typealias Expired = (rows: [(key: [UInt8], offset: UInt64)], due: Timestamp)
 
-    /// Returns up to `limit` rows that have expired, and when to ask again. They stay until their removals are applied.
+    /// Returns up to `limit` rows that have expired, and when to check again. They stay until their removals are
+    /// applied.
     mutating func expired(at time: Timestamp, limit: Int) -> Expired {
         var rows: [(key: [UInt8], offset: UInt64)] = []
         var due = Timestamp.max
@@ -221,7 +225,7 @@ package struct KeyedTable: Sendable {
         return (rows, due)
     }
 
-    // MARK: Bytes
+    // MARK: Encoding
 
     func encode(into writer: inout ByteWriter) {
         writer.writeVarint(cleared.upTo)

@@ -1,7 +1,7 @@
 import Primitives
 
-/// An encoded row that is to be set in a table, with everything that this takes. It refers to no object, so that a
-/// long list of them is cheap to go through.
+/// An encoded row, with everything that is needed to insert it into a table. It holds no references, so a long list of
+/// these is cheap to iterate over.
 struct NewRow: Sendable {
     /// Where the row and its key are in the memory that it was encoded into.
     let whole: Range<Int>
@@ -10,10 +10,10 @@ struct NewRow: Sendable {
     let bodyBytes: Int
     let deadline: Timestamp
     let tag: UInt8
-    /// In which block of the table the key probably is.
+    /// The block that probably contains the key.
     var guess = 0
 
-    /// Encodes the row at `start`, where there must be room for its body and `TableRow.overheadMax`. Nil if the
+    /// Encodes the row at `start`, where there must be space for its body and `TableRow.overheadMax`. Nil if the
     /// body sets no key.
     init?(
         _ body: UnsafeRawBufferPointer,

@@ -3,8 +3,8 @@ import Primitives
 
 /// Keeps the tables of keyed rooms. They are in memory and in snapshots, so a key outlives the room's retention.
 ///
-/// Every change of a table is a publication, the removal of an expired key too. Whoever has the table as of some offset
-/// and applies the later publications therefore has the table.
+/// Every change to a table is a publication, including the removal of an expired key. A client that has the table as of
+/// some offset can therefore keep it up to date by applying the later publications.
 extension PartitionState {
     /// Returns why a publish with a key is not appended, or nil if it is.
     mutating func refusal(of body: ArraySlice<UInt8>, _ terms: TableTerms, in slot: Int) -> PublishOutcome? {
@@ -26,7 +26,7 @@ extension PartitionState {
         }
     }
 
-    /// The publication has been appended.
+    /// Updates the room's table with a publication that has just been appended.
     mutating func enter(_ publication: Publication, _ terms: TableTerms, in slot: Int) {
         guard MessageBody.isKeyed(publication.body) else { return }
         let hasRows = tables.apply(publication, timeToLive: terms.timeToLive, in: slot)
@@ -36,10 +36,10 @@ extension PartitionState {
         if deadline < keyExpiries.key(of: slot) ?? .max { keyExpiries.set(slot, to: deadline) }
     }
 
-    /// True if changes have been decided, but not entered into their tables yet.
+    /// True if changes have been decided, but not flushed to their tables yet.
     package var hasTableBacklog: Bool { tables.hasBacklog }
 
-    /// Enters some of these changes. It has no visible effect, and saves a later reader the time.
+    /// Flushes some of these changes. This has no visible effect, but saves a later reader the time.
     package mutating func reduceTableBacklog() { tables.enterSome() }
 
     /// The size of the messages in all tables, or a little more while there is a backlog.
@@ -57,7 +57,7 @@ extension PartitionState {
         return count
     }
 
-    /// Applies a publish of the owner itself.
+    /// Applies a change to a table that the owner itself has proposed.
     ///
     /// - Parameter ordinal: its position among the entry's publishes.
     mutating func applyChange(
@@ -92,7 +92,7 @@ extension PartitionState {
     /// No key expires before this.
     package var nextKeyExpiry: Timestamp? { keyExpiries.first?.key }
 
-    /// Returns the removals of about `limit` expired keys. Each takes no effect if its key is set again first.
+    /// Returns the removals of about `limit` expired keys. A removal has no effect if its key is set again first.
     package mutating func expiredKeys(at time: Timestamp, limit: Int) -> [PublishCommand] {
         var commands: [PublishCommand] = []
         for slot in keyExpiries.slots(upTo: time, limit: limit).sorted() where commands.count < limit {

@@ -1,16 +1,16 @@
 import Primitives
 
-/// Up to 32 neighbouring rows of a `KeyedTable`, sorted by key, in one piece of memory.
+/// Up to 32 neighbouring rows of a `KeyedTable`, sorted by key, in one allocation.
 ///
-/// The rows follow a directory, which has the tag of each key and where its row begins. A search for a key therefore
-/// reads the directory and mostly a single row. In a large table, it would wait for memory for each further one.
+/// The rows follow a directory, which holds each key's tag and the start of its row. A lookup therefore reads the
+/// directory and usually a single row. In a large table, each further row would cost a cache miss.
 struct RowBlock: Sendable {
     private static let rowsMax = 32
     /// Only a block with a single row is larger.
     private static let bytesMax = 4096
     private static let directoryBytes = 3 * rowsMax
 
-    /// `rowsMax` tags, as many starts of two bytes, and the rows.
+    /// `rowsMax` tags, then `rowsMax` start positions of two bytes each, then the rows.
     private(set) var bytes: [UInt8]
     private(set) var count = 0
     /// No row expires before this. Blocks differ between replicas, so nothing may depend on them.
@@ -52,14 +52,14 @@ struct RowBlock: Sendable {
 
     var rows: ArraySlice<UInt8> { bytes[RowBlock.directoryBytes...] }
 
-    /// The row's ranges are those of `bytes`.
+    /// The ranges of the returned row refer to `bytes`.
     subscript(place: Int) -> TableRow { bytes.withUnsafeBytes { TableRow($0, at: RowBlock.start(place, in: $0)) } }
 
     func withFirstKey<Result>(_ body: (TableKey) -> Result) -> Result {
         bytes.withUnsafeBytes { body(RowBlock.key(0, in: $0)) }
     }
 
-    /// Returns the place of the key's row.
+    /// Returns the index of the key's row.
     func place(of key: TableKey, tag: UInt8) -> Int? {
         bytes.withUnsafeBytes { bytes in
             (0..<count).first { bytes[$0] == tag && RowBlock.key($0, in: bytes).compare(key) == 0 }
@@ -93,8 +93,8 @@ struct RowBlock: Sendable {
     // MARK: Prefetching
 
     static func prefetchDirectory(of block: UnsafePointer<RowBlock>) {
-        // A block begins with the address of its array. To ask the array would count a reference to it, and wait for
-        // the very memory that is to be loaded. A wrong address would do no harm.
+        // A block's first word is the address of its array. Going through the array would retain it, and so stall on
+        // the very memory that we want to prefetch. Prefetching a wrong address is harmless.
         let address = UnsafeRawPointer(block).load(as: UnsafeRawPointer?.self)
         UnsafeRawBufferPointer(start: address, count: 64 + directoryBytes).prefetch()
     }
@@ -111,8 +111,8 @@ struct RowBlock: Sendable {
 
     // MARK: Changing
 
-    /// Sets the key's row, or removes it if `row` is empty, and returns what the former row had. A block that is not
-    /// `isFit` afterwards has to be replaced by `RowBlock.blocks` of its rows.
+    /// Sets the key's row, or removes it if `row` is empty, and returns a summary of the previous row. A block that is
+    /// not `isFit` afterwards has to be replaced by `RowBlock.blocks` of its rows.
     mutating func put(_ row: UnsafeRawBufferPointer, for key: TableKey, tag: UInt8) -> TableRow.Summary? {
         guard let place = place(of: key, tag: tag) else {
             guard !row.isEmpty else { return nil }
@@ -156,7 +156,7 @@ struct RowBlock: Sendable {
         bytes.storeBytes(of: UInt16(start), toByteOffset: rowsMax + 2 * place, as: UInt16.self)
     }
 
-    /// Corrects the directory for rows that have moved by so many places and bytes.
+    /// Updates the directory for rows that have moved by `shift` positions and `growth` bytes.
     private mutating func move(_ places: Range<Int>, by shift: Int, bytes growth: Int) {
         bytes.withUnsafeMutableBytes { bytes in
             for step in 0..<places.count {

@@ -1,4 +1,4 @@
-/// A key of a table, in memory that somebody else keeps.
+/// A row key. It does not own its memory.
 struct TableKey {
     let bytes: UnsafeRawBufferPointer
 
@@ -10,10 +10,10 @@ struct TableKey {
         bytes = UnsafeRawBufferPointer(rebasing: body[range])
     }
 
-    /// The first 16 bytes, filled up with zeros. Fences that differ are in the order of their keys.
+    /// The first 16 bytes, padded with zeros. If two fences differ, they sort in the same order as their keys.
     var fence: UInt128 { UInt128(word(at: 0)) << 64 | UInt128(word(at: 8)) }
 
-    /// A hash of one byte. Keys that are chosen to collide only make a search look at each row of one block.
+    /// A one-byte hash. Keys that are chosen to collide only make a search look at each row of one block.
     var tag: UInt8 {
         var hash = UInt64(bytes.count)
         for start in stride(from: 0, to: bytes.count, by: 8) {
@@ -32,7 +32,7 @@ struct TableKey {
         return bytes.count - other.bytes.count
     }
 
-    /// Eight bytes from `start` on, filled up with zeros, as a number whose highest byte is the first.
+    /// The eight bytes at `start`, padded with zeros, as a big-endian number.
     @inline(__always)
     private func word(at start: Int) -> UInt64 {
         let left = bytes.count - start

@@ -2,19 +2,19 @@ import Primitives
 
 /// Asks a room's owner for a page of the room's table. Since feature level 3.
 package struct TableQuery: Hashable, Sendable {
-    /// The most rows and bytes of one page.
+    /// The maximum number of rows and bytes in one page.
     package static let limitMax = 1000
     package static let bytesMax = 512 << 10
-    /// About what a row takes in a reply to a client, besides its body.
+    /// The approximate size of a row in a reply to a client, without its body.
     package static let rowOverhead = 56
 
     package let room: RoomName
-    /// The page begins after this key. With `isSingle`, it has this key or none.
+    /// The page begins after this key. With `isSingle`, it contains at most this key.
     package let key: [UInt8]
     package let isSingle: Bool
-    /// The most rows. 0 asks only for their number.
+    /// The maximum number of rows. 0 requests only the count.
     package let limit: Int
-    /// The first row may exceed this.
+    /// The maximum size of the page. Its first row may exceed this.
     package let bytes: Int
 
     package init(room: RoomName, after key: [UInt8] = [], limit: Int, bytes: Int = TableQuery.bytesMax) {

@@ -4,7 +4,7 @@ import Primitives
 ///
 /// Format: the length-prefixed body, and then its offset, timestamp and time to live as varints.
 struct TableRow {
-    /// The most bytes of a row besides its body.
+    /// The maximum size of a row without its body.
     static let overheadMax = 40
 
     let whole: Range<Int>
@@ -38,7 +38,7 @@ struct TableRow {
         timeToLive == 0 ? .max : timestamp + min(timeToLive, .max - timestamp)
     }
 
-    /// What a table has to know of a row that it replaces.
+    /// What a table needs to know about a row that it replaces.
     struct Summary {
         let bodyBytes: Int
         let offset: UInt64

@@ -1,7 +1,7 @@
 import Primitives
 
-/// What a publish with a key asks of its room's table. It carries the settings of the publisher's namespace, so that
-/// replicas decide alike whatever their own files say. Since feature level 3.
+/// The conditions and limits under which a keyed publish changes its room's table. They include the settings of the
+/// publisher's namespace, so that replicas agree whatever their own configuration files say. Since feature level 3.
 package struct TableTerms: Equatable, Sendable {
     /// The longest key in bytes.
     package static let keyBytesMax = 1024
@@ -9,7 +9,7 @@ package struct TableTerms: Equatable, Sendable {
     package enum Condition: Equatable, Sendable {
         case absent([UInt8])
         case present([UInt8])
-        /// The key has the publication with this offset, even if that has expired.
+        /// The key's current publication has this offset, even if it has expired.
         case unchanged([UInt8], offset: UInt64)
         case noKeyBegins(with: [UInt8])
     }
@@ -18,7 +18,7 @@ package struct TableTerms: Equatable, Sendable {
     package var conditions: [Condition]
     /// Milliseconds after which the key is removed, or 0 for never.
     package var timeToLive: UInt64
-    /// The most keys of the room, or 0 for any number.
+    /// The maximum number of keys in the room, or 0 for no limit.
     package var keysMax: Int
 
     package init(_ conditions: [Condition] = [], timeToLive: UInt64 = 0, keysMax: Int = 0) {
@@ -64,7 +64,7 @@ package struct TableTerms: Equatable, Sendable {
 }
 
 extension PublishCommand {
-    /// Sets or removes the row that the message names.
+    /// Sets or removes the row with the message's key.
     package init(_ room: RoomName, _ message: MessageBody, _ terms: TableTerms = TableTerms()) {
         assert(message.key != nil, "a row needs a key")
         self.init(room: room, body: message.encoded()[...], terms: terms)

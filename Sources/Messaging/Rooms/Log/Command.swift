@@ -1,6 +1,7 @@
 import Primitives
 
-/// Identifies a publish of an idempotent producer, which the client names.
+/// Identifies a publish of an idempotent producer, whose id the client chooses. `epoch` is the client protocol's name
+/// for the producer's generation. It is unrelated to the room's epoch.
 package struct ProducerStamp: Equatable, Sendable {
     package var id: ArraySlice<UInt8>
     package var epoch: UInt64
@@ -162,9 +163,9 @@ package struct RoomEntryWriter {
         updates.encode(into: &writer)
     }
 
-    /// Writes the namespaces that apply from this entry on. They are in the log because all replicas must decide alike
-    /// about retention, whatever is in their configuration files. A new partition also takes `epochSeed`, from which
-    /// the epochs of its rooms are derived.
+    /// Writes the namespaces that apply from this entry on. They are in the log because all replicas must agree on
+    /// retention, whatever is in their configuration files. A new partition also takes `epochSeed`, from which the
+    /// epochs of its rooms are derived.
     package mutating func configure(_ table: NamespaceTable, epochSeed: UInt64) {
         count += 1
         writer.write(Tag.configure.rawValue)
@@ -188,8 +189,8 @@ package struct RoomEntryWriter {
         writer.write(format)
     }
 
-    /// Ends these rooms, except those that still contain something when the command is applied. `told` lists rooms that
-    /// do not exist but whose epochs clients already know: they keep these epochs.
+    /// Deletes these rooms, except those that still contain something when the command is applied. `told` lists rooms
+    /// that do not exist but whose epochs clients already know: they keep these epochs.
     package mutating func end(_ rooms: [RoomName], told: [RoomName]) {
         count += 1
         writer.write(Tag.end.rawValue)
@@ -200,7 +201,7 @@ package struct RoomEntryWriter {
     }
 
     /// Copies retained messages from the log below entry `upTo` to this entry, so that the log can be dropped up to
-    /// there. `rooms` contains everything that is still needed of that part. `clock` is the log's time right before
+    /// there. `rooms` contains everything that is still needed from that part. `clock` is the log's time right before
     /// `upTo`.
     package mutating func move(_ rooms: [MovedRoom], upTo: LogIndex, clock: Timestamp) {
         count += 1

@@ -4,8 +4,8 @@ import Primitives
 /// Reads messages of one room from log entries. The caller passes the entry at `index` until the scan is complete.
 ///
 /// Log entries do not contain the offsets of publishes, because these are assigned when an entry is applied. The scan
-/// therefore counts from a mark on, and skips publishes that were rejected. Moved messages have their offsets with
-/// them, but are in other places of the log. The scan reads one such part, or *leg*, after another.
+/// therefore counts forward from an anchor, and skips publishes that were rejected. Moved messages carry their offsets,
+/// but are in other parts of the log. The scan reads one such part, or *leg*, after another.
 package struct LogScan: Sendable {
     /// A contiguous part of the log that contains messages of the room.
     private struct Leg {
@@ -177,7 +177,7 @@ package struct LogScan: Sendable {
 }
 
 extension RandomAccessCollection<PartitionState.Rejected> where Index == Int {
-    /// Binary search. The rows have the order of the log.
+    /// Binary search. The rows are in log order.
     func contains(_ index: LogIndex, _ ordinal: UInt32) -> Bool {
         var low = startIndex
         var high = endIndex

@@ -29,9 +29,9 @@ package struct LogSweep: Sendable {
     private var found: [RoomName: Found] = [:]
     /// Approximate size of the retained messages found so far.
     package private(set) var bytes = 0
-    /// The publishes and runs that were looked at so far.
+    /// The number of publishes and runs examined so far.
     package private(set) var visits = 0
-    /// About how many rooms the command of `write` will name.
+    /// The approximate number of rooms in the command that `write` will produce.
     package var roomCount: Int { max(counts.count, found.count) }
 
     /// Returns nil if no room needs the log. Messages that have expired at `time` are not collected.
@@ -40,7 +40,7 @@ package struct LogSweep: Sendable {
         let marks = state.rooms[first.slot].marks
         guard let start = marks.first(where: { $0.index == first.key }) else { return nil }
         index = start.index
-        // The mark has the time of the message, which is older than the entry that it was moved to.
+        // The anchor has the time of the message, which is older than the entry that it was moved to.
         clock = start.isMoved ? state.clock(ofMove: start.index) : start.timestamp
         self.time = time
     }
@@ -88,7 +88,7 @@ package struct LogSweep: Sendable {
         if let known = counts[room.name], known.epoch == room.epoch {
             count = known
         } else {
-            // Messages before the room's first mark have expired.
+            // Messages before the room's first anchor have expired.
             guard let mark = room.firstInPlace, (mark.index, mark.ordinal) <= (index, ordinal) else { return }
             count = Count(epoch: room.epoch, offset: mark.offset, bytesBefore: mark.bytesBefore)
         }
@@ -108,7 +108,7 @@ package struct LogSweep: Sendable {
     ) {
         guard let slot = state.roomIndex[name], let last = run.publications.last else { return }
         let room = state.rooms[slot]
-        // The run may belong to a room that has ended, or may have been moved again.
+        // The run may belong to a room that was deleted, or may have been moved again.
         guard let mark = room.marks.last(where: { $0.offset <= last.offset }), mark.isMoved, mark.index == index,
             mark.ordinal == ordinal
         else { return }
@@ -124,12 +124,13 @@ package struct LogSweep: Sendable {
     private mutating func keep(_ publication: Publication, _ bytesBefore: UInt64, _ room: PartitionState.Room) {
         guard publication.offset >= room.first else { return }
         if publication.timestamp < room.horizon(at: time), !room.isHeld {
-            // A hold that ends during the sweep must not leave a hole behind what was collected for it.
+            // If a cursor's hold ends during the sweep, keep collecting. Otherwise there would be a hole after the
+            // messages that were already collected for it.
             guard found[room.name]?.runs.last?.publications.last?.offset == publication.offset - 1 else { return }
         }
         bytes += publication.body.count + 16
         var list = found.removeValue(forKey: room.name) ?? Found(epoch: room.epoch)
-        // The room has ended and begun again during the sweep.
+        // The room was deleted and recreated during the sweep.
         if list.epoch != room.epoch { list = Found(epoch: room.epoch) }
         if let last = list.runs.indices.last, let before = list.runs[last].publications.last,
             before.offset + 1 == publication.offset
@@ -142,7 +143,7 @@ package struct LogSweep: Sendable {
         found[room.name] = list
     }
 
-    /// Writes the collected messages. The log below `index` is not needed any more once this is applied.
+    /// Writes the collected messages. The log below `index` is no longer needed once this is applied.
     package func write(into batch: inout RoomEntryWriter, _ state: PartitionState) {
         var moved: [MovedRoom] = []
         for slot in state.logStarts.slots(upTo: index - 1, limit: .max) {

@@ -1,9 +1,10 @@
 import Primitives
 
-/// Finds the messages of a backup that a running room lacks.
+/// Finds the messages of a backup that are missing from a live room.
 ///
-/// The room has a message if it has the original, with the same offset, time and content, or else another message with
-/// the same content, which is what an earlier restore leaves. Each message of the room stands for one of the backup.
+/// A message is present if the room has the original, with the same offset, time and content. Failing that, another
+/// message with the same content counts, because that is what an earlier restore leaves behind. Each message in the
+/// room matches at most one in the backup.
 package struct MissingMessages: Sendable {
     private struct Identity: Hashable {
         var offset: UInt64
@@ -12,7 +13,7 @@ package struct MissingMessages: Sendable {
 
         init(_ publication: Publication) {
             (offset, time) = (publication.offset, publication.timestamp)
-            // A copy only has the rest of its time to live.
+            // Ignore the time to live, because a restored message only gets what was left of it.
             var message = try? MessageBody(decoding: publication.body)
             message?.timeToLive = 0
             content = SHA1(message?.encoded() ?? Array(publication.body))
@@ -30,13 +31,13 @@ package struct MissingMessages: Sendable {
         presentBytes += UInt64(publication.body.count)
     }
 
-    /// Takes the backup's messages in their order.
+    /// Call this for each message of the backup, in order.
     package mutating func noteSaved(_ publication: Publication) {
         saved.append((Identity(publication), UInt64(publication.body.count)))
     }
 
-    /// Returns the offsets of the messages to restore, and how many the room has. If not all fit into its retention
-    /// (0: no limit), the oldest are `excess`: they would push newer messages out.
+    /// Returns the offsets of the messages to restore, and how many are already present. If not all fit into its
+    /// retention (0: no limit), the oldest are `excess`: they would push newer messages out.
     package func select(retentionCount: UInt64, retentionBytes: UInt64) -> (
         offsets: Set<UInt64>, present: Int, excess: Int
     ) {
@@ -49,7 +50,8 @@ package struct MissingMessages: Sendable {
             return false
         }
         var (count, bytes) = (UInt64(present.count), presentBytes)
-        // Retention by size removes whole runs, so a backup may have a little more, and an empty room takes it.
+        // Retention by size removes whole runs, so a backup may slightly exceed the limit. An empty room accepts all of
+        // it.
         let byteLimit = retentionBytes == 0 || present.isEmpty ? .max : retentionBytes
         var offsets: Set<UInt64> = []
         for message in missing.reversed() {

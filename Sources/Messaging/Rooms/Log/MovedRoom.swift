@@ -46,7 +46,7 @@ package struct MovedRoom: Equatable, Sendable {
             writer.writeVarint(UInt64(run.publications.count))
             var before: Timestamp = 0
             for publication in run.publications {
-                // Imported messages have their times from other clocks.
+                // Imported messages were timestamped by other clocks, so their times may be out of order.
                 let time = max(before, publication.timestamp)
                 writer.writeVarint(time - before)
                 writer.writeBytes(publication.body)

@@ -1,19 +1,20 @@
 import Primitives
 
-/// A change of a stored room that is no publish. It travels to the log like one, and so takes effect once, whatever
-/// fails on the way. Since feature level 3.
+/// A change to a stored room other than a publish. It reaches the log in the same way, and so takes effect only once,
+/// whatever fails on the way. Since feature level 3.
 package enum RoomOperation: Equatable, Sendable {
     /// Keeps a message until `message.due`, and for at least `delay` milliseconds of the log's time. It replaces one
     /// with the same id. The outcome is `scheduled`, or `duplicate` if the room knows its idempotency key.
     case schedule(RoomName, ScheduledMessage, delay: UInt64)
     /// Removes the scheduled message with this id. The outcome is `removed`.
     case cancel(RoomName, id: [UInt8])
-    /// Removes all messages that the room has retained. Its epoch and offsets go on. The outcome is `removed`.
+    /// Removes all messages that the room has retained. It keeps its epoch, and its offsets continue. The outcome is
+    /// `removed`.
     case clear(RoomName)
     /// Removes all keys of a keyed room. The outcome is `removed`.
     case clearTable(RoomName)
 
-    /// The first bytes, which neither a `PublishCommand` nor a `RoomPart` has.
+    /// The first byte of the encoding. No `PublishCommand` or `RoomPart` starts with one of these.
     private enum Tag: UInt8 {
         case schedule = 0x81
         case cancel = 0x82
@@ -27,10 +28,10 @@ package enum RoomOperation: Equatable, Sendable {
         }
     }
 
-    /// Whether a command of a relay's stream is an order.
+    /// Whether a command of a relay's stream is a room operation.
     static func isEncoded(in command: UnsafeRawBufferPointer) -> Bool { command.first ?? 0 >= Tag.schedule.rawValue }
 
-    /// Whether a command of a relay's stream removes something, and stores nothing: an order, or a table's change.
+    /// Whether a command of a relay's stream only removes data. It may be a room operation or a change to a table.
     package static func onlyRemoves(_ command: ArraySlice<UInt8>) -> Bool {
         command.withUnsafeBytes { raw in
             guard isEncoded(in: raw) else {
@@ -78,7 +79,7 @@ package enum RoomOperation: Equatable, Sendable {
         case .cancel: self = .cancel(room, id: try reader.readBytes(limit: ScheduledMessage.idLimit, "schedule id"))
         case .clear: self = .clear(room)
         case .clearTable: self = .clearTable(room)
-        case nil: throw .unknown(field: "order", value: UInt64(tag))
+        case nil: throw .unknown(field: "room operation", value: UInt64(tag))
         }
         try reader.expectEnd()
     }

@@ -1,18 +1,18 @@
-/// Finds the longest of many prefixes that a name begins with. It is a trie, so the cost of a lookup follows the length
-/// of the match and not the number of prefixes.
+/// Finds the longest of many prefixes that a name begins with. It is a trie, so the cost of a lookup depends on the
+/// length of the match and not on the number of prefixes.
 package struct PrefixIndex: Equatable, Sendable {
     private struct Node: Equatable {
         /// The byte that leads here from the parent.
         var byte: UInt8
         /// The position of the prefix that ends here, or -1.
         var match: Int32 = -1
-        /// Children are neighbours in `nodes`, sorted by their bytes.
+        /// Children are adjacent in `nodes`, sorted by their bytes.
         var children: Range<Int32> = 0..<0
     }
 
     private var nodes = [Node(byte: 0)]
 
-    /// Of equal prefixes, the first one counts.
+    /// If a prefix occurs more than once, the first occurrence wins.
     package init(_ prefixes: [[UInt8]]) {
         let sorted = prefixes.indices.sorted { prefixes[$0].lexicographicallyPrecedes(prefixes[$1]) }
         var open = [(node: 0, depth: 0, positions: sorted[...])]

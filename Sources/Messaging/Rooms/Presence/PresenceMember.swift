@@ -2,11 +2,12 @@ import Primitives
 
 /// One connection in one room, as others see it.
 ///
-/// All fields share one array, which is also the form on the wire, so that a member costs one allocation.
+/// All fields share one array, which is also the wire format, so that a member costs one allocation.
 package struct PresenceMember: Equatable, Sendable {
-    /// A digest of the connection's id. It names the member in its room, and lists are sorted by it.
+    /// A digest of the connection's id. It identifies the member in its room, and lists are sorted by it.
     package let id: UInt64
-    /// `since`, the lengths of `client`, `user`, `info` and `roomInfo` in two bytes each, these four, and `data`.
+    /// Layout: `since`; the lengths of `client`, `user`, `info` and `roomInfo`, two bytes each; these four fields;
+    /// `data`.
     package let bytes: [UInt8]
 
     private static let headBytes = 16
@@ -45,7 +46,7 @@ package struct PresenceMember: Equatable, Sendable {
     }
     /// The id of the connection.
     package var client: ArraySlice<UInt8> { field(0) }
-    /// Empty: nobody in particular.
+    /// Empty for an anonymous client.
     package var user: ArraySlice<UInt8> { field(1) }
     /// JSON about the connection, or empty.
     package var info: ArraySlice<UInt8> { field(2) }
@@ -58,15 +59,15 @@ package struct PresenceMember: Equatable, Sendable {
         PresenceMember(client: client, user: user, info: info, roomInfo: roomInfo, data: data, since: since)
     }
 
-    /// Returns true if the two differ in nothing but `data`.
+    /// Returns true if the two differ at most in `data`.
     package func isSameVisit(as other: PresenceMember) -> Bool {
         bytes.dropLast(data.count) == other.bytes.dropLast(other.data.count)
     }
 
-    /// About the size of the member in a reply to a client, where its fields have names and its id occurs twice.
+    /// The approximate size of the member in a reply to a client, where its fields have names and its id occurs twice.
     package var weight: Int { bytes.count + 96 }
 
-    /// Returns true if the two differ in nothing but `since`.
+    /// Returns true if the two differ at most in `since`.
     package func looksLike(_ other: PresenceMember) -> Bool { bytes[8...] == other.bytes[8...] }
 
     private func field(_ number: Int) -> ArraySlice<UInt8> {
@@ -77,7 +78,7 @@ package struct PresenceMember: Equatable, Sendable {
         (0..<field).reduce(headBytes) { $0 + (Int(bytes[8 + 2 * $1]) | Int(bytes[9 + 2 * $1]) << 8) }
     }
 
-    /// Nodes choose the ids of connections at random, so no client can make two digests equal.
+    /// Nodes choose the ids of connections at random, so no client can cause a collision.
     private static func digest(of client: ArraySlice<UInt8>) -> UInt64 {
         client.reduce(UInt64(client.count)) { SplitMix64.mix($0 &+ UInt64($1)) }
     }
@@ -87,6 +88,6 @@ package struct PresenceMember: Equatable, Sendable {
 package enum PresenceEvent: Equatable, Sendable {
     case joined(PresenceMember)
     case left(PresenceMember)
-    /// The member has other `data`.
+    /// The member's `data` has changed.
     case updated(PresenceMember)
 }

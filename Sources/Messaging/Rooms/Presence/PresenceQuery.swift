@@ -1,15 +1,15 @@
 /// Asks a room's owner how many members the room has, and for a page of them.
 package struct PresenceQuery: Hashable, Sendable {
-    /// The most members and bytes of one page.
+    /// The maximum number of members and bytes in one page.
     package static let limitMax = 1000
     package static let bytesMax = 256 << 10
 
     package let room: RoomName
     /// The page begins with the member that has this id, or else with the next one.
     package let from: UInt64
-    /// The most members. 0 asks only for the counts.
+    /// The maximum number of members. 0 requests only the counts.
     package let limit: Int
-    /// The most `PresenceMember.weight` of the page. Its first member may exceed this.
+    /// The maximum total `PresenceMember.weight` of the page. Its first member may exceed this.
     package let bytes: Int
 
     package init(room: RoomName, from: UInt64 = 0, limit: Int = 0, bytes: Int = PresenceQuery.bytesMax) {
@@ -24,7 +24,7 @@ package struct PresenceQuery: Hashable, Sendable {
 package struct PresencePage: Equatable, Sendable {
     /// The number of members in the whole room.
     package var clients: UInt64
-    /// The number of different users among them. All members without a user count as one, as in Centrifugo.
+    /// The number of distinct users among them. All members without a user count as one, as in Centrifugo.
     package var users: UInt64
     /// Sorted by id.
     package var members: [PresenceMember]

@@ -1,8 +1,7 @@
 /// Converts between the names of Pub/Sub channels, by which Redis clients know rooms, and the names of rooms.
 ///
-/// Without a prefix, both are the same. With the prefix `chat`, the channel `chat` is the room for broadcasts, and the
-/// channel `chat:bootstrap` is the room `bootstrap`. Other channels then belong to rooms that only Redis clients can
-/// reach.
+/// Without a prefix, both are the same. With the prefix `chat`, the channel `chat` is the broadcast room, and the
+/// channel `chat:lobby` is the room `lobby`. Other channels then map to rooms that only Redis clients can reach.
 package struct ChannelNames: Equatable, Sendable {
     /// The first byte of the names of rooms outside of the prefix. Other clients cannot use control characters.
     private static let outsideMark: UInt8 = 2
@@ -21,7 +20,8 @@ package struct ChannelNames: Equatable, Sendable {
 
     package func room(of channel: [UInt8]) -> RoomName {
         if prefix.isEmpty || RoomName(channel).isHidden { return RoomName(channel) }
-        // A user who may use `chat:*`, but not `chat`, must not reach everybody by the other name of that room.
+        // A user who may use `chat:*` but not `chat` must not reach everybody by appending the broadcast room's name to
+        // `chat:`.
         guard let room = roomWithPrefix(channel), room.bytes[room.bytes.startIndex] > ChannelNames.outsideMark,
             properName(of: channel) == nil
         else { return RoomName([ChannelNames.outsideMark] + channel) }
@@ -41,7 +41,7 @@ package struct ChannelNames: Equatable, Sendable {
         return room.first == ChannelNames.outsideMark ? channel[...] : room
     }
 
-    /// The name of a room without the mark of those that only Redis clients can reach.
+    /// The name of a room, without the first byte that marks it as reachable only by Redis clients.
     package static func unmarked(_ room: RoomName) -> ArraySlice<UInt8> {
         room.isHidden || room.bytes.first == outsideMark ? room.bytes.dropFirst() : room.bytes
     }
@@ -52,8 +52,8 @@ package struct ChannelNames: Equatable, Sendable {
         return room.bytes.first == ChannelNames.outsideMark ? room.bytes.dropFirst() : (start + room.bytes)[...]
     }
 
-    /// Returns the name of the channel that somebody probably means. Only the room for broadcasts seems to have two:
-    /// `chat`, and `chat:` with the room's name. It is the first.
+    /// Returns the channel that the client probably meant, or nil. The broadcast room appears to have two channels:
+    /// `chat`, and `chat:` followed by the room's name. Only the first one reaches it.
     package func properName(of channel: [UInt8]) -> [UInt8]? {
         guard !prefix.isEmpty, channel != prefix, roomWithPrefix(channel) == broadcastRoom else { return nil }
         return prefix

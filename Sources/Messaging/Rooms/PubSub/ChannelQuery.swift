@@ -1,6 +1,6 @@
 import Primitives
 
-/// A question that the owners of rooms answer from memory: for the Redis command `PUBSUB`, and for the server API.
+/// A query that the owners of rooms answer from memory: for the Redis command `PUBSUB`, and for the server API.
 package enum ChannelQuery: Equatable, Sendable {
     /// Channels with at least one subscriber. With a pattern, only those whose names match.
     case names(Glob?)

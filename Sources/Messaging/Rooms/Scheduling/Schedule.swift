@@ -1,7 +1,7 @@
 import Primitives
 
-/// The messages of one partition that wait for their time. They are in memory and in snapshots, and not in the log: a
-/// reminder for next year must not keep a year of the log.
+/// The scheduled messages of one partition. They are kept in memory and in snapshots rather than in the log, because a
+/// reminder for next year must not retain a year of the log.
 package struct Schedule: Sendable {
     /// The limit for all messages of a partition, each counted with `overhead`. It decides outcomes, so it may only
     /// change with a feature level.
@@ -11,7 +11,7 @@ package struct Schedule: Sendable {
     struct Row: Sendable {
         var room: RoomName
         var message: ScheduledMessage
-        /// Tells the message from one that replaces it.
+        /// Distinguishes the message from one that replaces it.
         var serial: UInt64
 
         var place: SchedulePlace { SchedulePlace(due: message.due, serial: serial) }
@@ -35,10 +35,10 @@ package struct Schedule: Sendable {
     var blockedCount: Int { blocked.count }
     var rooms: [RoomName] { Array(slots.keys) }
     var isUnused: Bool { lastSerial == 0 }
-    /// The time of the first message that is not taken.
+    /// The due time of the first message in `queue`.
     var nextDue: Timestamp? { queue.first?.key }
 
-    /// Adds a message, or replaces the one with its id. Returns false, and changes nothing, if there is no room for it.
+    /// Adds a message, or replaces the one with its id. Returns false, and changes nothing, if the schedule is full.
     mutating func add(_ message: ScheduledMessage, to room: RoomName) -> Bool {
         let row = Row(room: room, message: message, serial: lastSerial + 1)
         let replaced = slots[room]?[message.id].flatMap { rows[$0]?.weight } ?? 0
@@ -152,7 +152,7 @@ package struct Schedule: Sendable {
         return page
     }
 
-    // MARK: Bytes
+    // MARK: Encoding
 
     func encode(into writer: inout ByteWriter, withUsers: Bool) {
         writer.writeVarint(lastSerial)

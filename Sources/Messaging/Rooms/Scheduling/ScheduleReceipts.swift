@@ -2,9 +2,9 @@ import DequeModule
 import Primitives
 
 /// Remembers the answers to recent requests that scheduled a message with an idempotency key. The schedule cannot
-/// recognize a repeat, because the message may have been cancelled or replaced since.
+/// recognize a retry, because the message may have been cancelled or replaced since.
 struct ScheduleReceipts: Sendable {
-    /// As many as the schedule has space for. The oldest are forgotten first.
+    /// As many receipts as the schedule can hold messages. The oldest are dropped first.
     private static let limit = 262_144
 
     /// When the message was due, by the fingerprint of its request.
@@ -12,7 +12,7 @@ struct ScheduleReceipts: Sendable {
     private var order: Deque<(fingerprint: UInt64, time: Timestamp)> = []
 
     /// Covers the whole request: the key also serves as the message's id, so a request with the same key and another
-    /// time or content is a replacement and not a repeat. Nil if the request has no key.
+    /// time or content is a replacement and not a retry. Nil if the request has no key.
     static func fingerprint(of message: ScheduledMessage, in room: RoomName, delay: UInt64) -> UInt64? {
         guard !message.idempotencyKey.isEmpty else { return nil }
         var request = message
@@ -23,7 +23,7 @@ struct ScheduleReceipts: Sendable {
     subscript(fingerprint: UInt64) -> Timestamp? { answers[fingerprint] }
 
     mutating func add(_ fingerprint: UInt64, due: Timestamp, at now: Timestamp) {
-        assert(answers[fingerprint] == nil, "a repeat gets no second receipt")
+        assert(answers[fingerprint] == nil, "a retry gets no second receipt")
         if order.count == ScheduleReceipts.limit { answers[order.removeFirst().fingerprint] = nil }
         answers[fingerprint] = due
         order.append((fingerprint, now))

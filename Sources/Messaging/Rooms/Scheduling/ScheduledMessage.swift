@@ -4,11 +4,11 @@ import Primitives
 package struct ScheduledMessage: Equatable, Sendable {
     package static let idLimit = 255
 
-    /// Names the message in its room until it is published.
+    /// Identifies the message in its room until it is published.
     package var id: [UInt8]
     package var due: Timestamp
-    /// Counts when the message is published. A backend that repeats its request after a timeout therefore causes no
-    /// second message, even if the first one has been published in the meantime.
+    /// Checked and recorded when the message is published. A backend that retries after a timeout therefore causes no
+    /// duplicate, even if the first message has been published in the meantime.
     package var idempotencyKey: [UInt8]
     /// An encoded `MessageBody`.
     package var body: [UInt8]
@@ -37,12 +37,13 @@ package struct ScheduledMessage: Equatable, Sendable {
     }
 }
 
-/// A place in the order in which a room's scheduled messages are published: by time, and then as they were scheduled.
+/// A position in the order in which a room's scheduled messages are published: by time, and then as they were
+/// scheduled.
 package struct SchedulePlace: Comparable, Sendable {
     package var due: Timestamp
     package var serial: UInt64
 
-    /// Without arguments, the place before all messages.
+    /// Without arguments, the position before all messages.
     package init(due: Timestamp = 0, serial: UInt64 = 0) {
         self.due = due
         self.serial = serial
@@ -58,10 +59,10 @@ package struct SchedulePage: Equatable, Sendable {
     package static let limitMax = 1000
     static let bytesMax = 1 << 20
 
-    /// How many the room has.
+    /// The number of scheduled messages in the whole room.
     package var total: UInt64
     package var messages: [ScheduledMessage]
-    /// The place of the last message. Nil on the last page.
+    /// The position of the last message. Nil on the last page.
     package var next: SchedulePlace?
 
     package init(total: UInt64, messages: [ScheduledMessage], next: SchedulePlace? = nil) {

@@ -1,12 +1,12 @@
 import Primitives
 
-/// The former epochs in which a room's messages were published. A message's id names that epoch, so it stays the same
-/// when the room begins another one.
+/// The former epochs in which a room's messages were published. A message's id contains that epoch, so it stays the
+/// same when the room begins another one.
 ///
 /// Example: a backup has the messages 1 to 7 of epoch A. After the restore, the room has epoch B, and its messages are
 /// B-8, B-9 and so on. The lost message A-8 cannot be mistaken for the new B-8.
 package struct EpochLineage: Equatable, Sendable {
-    /// With more epochs within a room's retention, the oldest messages change their ids.
+    /// If a room's retained messages span more epochs than this, the ids of the oldest messages change.
     private static let limit = 128
 
     /// The last surviving message of each epoch, oldest first.

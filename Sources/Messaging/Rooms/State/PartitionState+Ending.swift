@@ -1,14 +1,15 @@
 import Primitives
 
-/// Removes rooms that are no longer needed, so that an application can create one for each order, for years.
+/// Deletes rooms that are no longer needed, so that an application can keep creating short-lived rooms, such as one per
+/// purchase, for years.
 ///
 /// Only the partition's owner knows which rooms have subscribers, and only the log's time tells which messages have
 /// expired. The owner therefore proposes rooms, and the decision is made when the command is applied.
 extension PartitionState {
-    /// The epoch of a room that does not exist is kept for this many eras after a client was told.
+    /// The epoch of a room that does not exist is kept for this many eras after a client has learned it.
     package static var erasKept: UInt64 { RoomEras.keptFor }
 
-    /// How many times rooms of this partition have ended.
+    /// How many times rooms of this partition have been deleted.
     package var era: UInt64 { eras.current }
 
     /// Whether something in a room has expired at `time`.
@@ -28,12 +29,12 @@ extension PartitionState {
         return (slots, units)
     }
 
-    /// The owner names the rooms, because the order of `expiries` may differ between replicas.
+    /// The owner lists the rooms in the command, because the order of `expiries` may differ between replicas.
     mutating func applyExpire(_ reader: inout ByteReader) throws(DecodeError) {
         for _ in 0..<(try reader.readCount(limit: reader.remaining, "rooms")) {
             let slot = try reader.readVarint()
             guard slot < rooms.count else { throw .malformed("slot of a room") }
-            // The room may have ended in the meantime.
+            // The room may have been deleted in the meantime.
             if rooms[Int(slot)].epoch != 0 { expire(Int(slot)) }
         }
         finishExpiry()
@@ -64,14 +65,14 @@ extension PartitionState {
         }
     }
 
-    /// Makes an empty room count as vacant only from `time` on. This is the owner's own note and not part of the
+    /// Makes an empty room count as vacant only from `time` on. This is local to the owner and not part of the
     /// replicated state.
     package mutating func delayVacancy(of room: RoomName, until time: Timestamp) {
         guard let slot = roomIndex[room], vacancies.key(of: slot) != nil else { return }
         vacancies.set(slot, to: time)
     }
 
-    /// Whether the room does not exist, or is empty and may be removed by an `end` command that is on its way. A client
+    /// Whether the room does not exist, or is empty and may be removed by an `end` command that is in flight. A client
     /// that registers now could find the room gone.
     package func isVacant(_ room: RoomName) -> Bool {
         guard let slot = roomIndex[room] else { return true }
@@ -133,7 +134,7 @@ extension PartitionState {
         upTo: LogIndex,
         clock: Timestamp
     ) {
-        // The room may have ended in the meantime, and may even have begun again.
+        // The room may have been deleted in the meantime, and may even have been recreated.
         guard let slot = roomIndex[moved.room], rooms[slot].epoch == moved.epoch else { return }
         // Expire messages first. Otherwise, some before the moved ones could stay although those in between are gone.
         expire(slot)

@@ -1,13 +1,13 @@
 import DequeModule
 import Primitives
 
-/// Carries out `RoomOperation`s, and publishes scheduled messages.
+/// Applies `RoomOperation`s, and publishes scheduled messages.
 ///
 /// When a message is due, the owner writes it to the log once more, as a `release`, because histories are read from
 /// there. Whether that becomes a publication is decided when it is applied: the message may have been cancelled or
 /// replaced meanwhile, or a former owner may have released it already.
 extension PartitionState {
-    /// How long a message waits if the partition's last place for a room was taken while its release was under way.
+    /// How long a message is postponed if the partition reached its room limit while the release was in flight.
     private static let postponement: UInt64 = 1000
 
     mutating func applyOperation(
@@ -25,7 +25,7 @@ extension PartitionState {
         case .schedule(let room, let message, let delay): return decide(message, in: room, delay: delay)
         case .cancel(let room, let id):
             guard schedule.remove(id, from: room) != nil else { return .removed(0) }
-            // The message may have kept its room from ending.
+            // The message may have kept its room from being deleted.
             if let slot = roomIndex[room], rooms[slot].isEmpty { vacancies.set(slot, to: now) }
             return .removed(1)
         case .clearTable(let room): return .removed(UInt64(clearTable(of: room)))
@@ -44,7 +44,7 @@ extension PartitionState {
     private mutating func decide(_ request: ScheduledMessage, in name: RoomName, delay: UInt64) -> PublishOutcome {
         let author = request.author
         if author.isKnown { adopt(PartitionState.identityFormat) }
-        // The request is a repeat, and its message has been published in the meantime.
+        // The request is a retry, and its message has been published in the meantime.
         if let slot = roomIndex[name],
             let offset = rooms[slot].producers.offset(ofKey: request.idempotencyKey[...], of: author.user)
         {
@@ -54,7 +54,7 @@ extension PartitionState {
         let hasReceipts = format >= PartitionState.identityFormat
         let fingerprint = hasReceipts ? ScheduleReceipts.fingerprint(of: request, in: name, delay: delay) : nil
         if let fingerprint, let due = receipts[fingerprint] { return .scheduled(due) }
-        // The room counts against the user's limit from now on, while the user can still be refused.
+        // Create the room now, so that it counts against the user's limit while the request can still be refused.
         if author.limits.rooms > 0, room(name, by: author) == nil { return refusalOfRoom(by: author) ?? .limitReached }
         var message = request
         message.due = max(message.due, now + min(delay, .max - now))
@@ -82,7 +82,7 @@ extension PartitionState {
             } else {
                 message.due = now + PartitionState.postponement
                 let fits = schedule.add(message, to: command.room.compacted())
-                assert(fits, "the message has just left this much room")
+                assert(fits, "removing the message has just freed this space")
             }
         }
         rejected.append(Rejected(index: index, ordinal: ordinal))
@@ -103,10 +103,12 @@ extension PartitionState {
         schedule.nextDue ?? .max <= time || schedule.blockedCount > 0 && roomCount < roomLimit
     }
 
-    /// Returns releases of due messages, until `limit` units of work are reached. Those of the last call should be
-    /// applied by now. A message for which no room can be created waits for one without any entry in the log.
+    /// Returns releases of due messages, until `limit` units of work are reached. The releases from the previous call
+    /// should have been applied by now. A message whose room cannot be created waits for capacity without writing to
+    /// the log.
     ///
-    /// - Parameter cost: is given each release and its message's time, and returns its units besides the first.
+    /// - Parameter cost: receives each release and its due time, and returns its cost beyond the one unit that every
+    ///   release takes.
     package mutating func takeReleases(
         at time: Timestamp,
         limit: Int,
@@ -134,8 +136,8 @@ extension PartitionState {
         return (releases, units)
     }
 
-    /// Returns the command that publishes the first scheduled message that is due at `time`. That it was taken is the
-    /// owner's own note, and not part of the replicated state.
+    /// Returns the command that publishes the first scheduled message that is due at `time`. Which messages were taken
+    /// is local to the owner, and not part of the replicated state.
     package mutating func takeRelease(at time: Timestamp) -> Release? {
         schedule.takeDue(at: time).map { row in
             let (key, body) = (row.message.idempotencyKey[...], row.message.body[...])
@@ -144,7 +146,7 @@ extension PartitionState {
         }
     }
 
-    /// The releases that were taken may never reach the log.
+    /// Makes the taken messages due again, because their releases may never reach the log.
     package mutating func forgetReleases() { schedule.putBack() }
 
     package func scheduled(in room: RoomName, after place: SchedulePlace, limit: Int) -> SchedulePage {

@@ -10,12 +10,12 @@ extension PartitionState {
     /// Formats:
     /// - 1 can only be read.
     /// - 2 stores for each cursor whether it belongs to a former epoch.
-    /// - 3 adds eras and free room slots, and stores for each mark whether its messages were moved.
+    /// - 3 adds eras and free room slots, and stores for each anchor whether its messages were moved.
     /// - 4 stores for each cursor whether it has no user yet.
     /// - 5 adds former epochs, the details of cursors, schedule receipts, and the users of rooms, producers,
     ///   idempotency keys and scheduled messages.
     ///
-    /// The schedule and the tables follow at the end once they are used, which takes feature level 3.
+    /// The schedule and the tables follow at the end once they are used, which requires feature level 3.
     package func encodeSnapshot() -> [UInt8] {
         var writer = ByteWriter(capacity: 64 + rooms.count * 96 + tableBytes + tableBytes / 4)
         writer.write(format)
@@ -162,7 +162,7 @@ extension PartitionState {
             room.next = try reader.readVarint()
             room.bytes = try reader.readVarint()
             room.lastTime = try reader.readVarint()
-            for _ in 0..<(try reader.readCount(limit: reader.remaining, "marks")) {
+            for _ in 0..<(try reader.readCount(limit: reader.remaining, "anchors")) {
                 room.marks.append(
                     Mark(
                         offset: try reader.readVarint(),

@@ -4,15 +4,15 @@ import Primitives
 /// The replicated state machine of one partition of rooms. It contains their offsets and retention limits, their
 /// producers, cursors and tables, scheduled messages, and the streams of relays. Offsets, duplicates, retention and
 /// expiry are decided when an entry is applied, from the log alone. Replicas that have applied the same entries are
-/// therefore equal to the byte (see `encodeSnapshot` and `digest`).
+/// therefore byte-for-byte identical (see `encodeSnapshot` and `digest`).
 ///
 /// The messages themselves stay in the log. A bounded number of the newest ones is also in memory, for live delivery
 /// and for clients that resume.
 package struct PartitionState: Sendable {
-    /// A room remembers its position in the log (a *mark*) at least every this many offsets. Retention by time and size
-    /// drops messages up to a mark, and reads from the log start at one.
+    /// The maximum number of offsets between two of a room's *anchors*, which record where its messages are in the log.
+    /// Retention by time and size drops messages up to an anchor, and reads from the log start at one.
     package static let markInterval: UInt64 = 64
-    /// In a room with retention by time, there are about this many marks per retention time.
+    /// In a room with retention by time, there are about this many anchors per retention period.
     static let marksPerRetention: UInt64 = 64
     package static let cursorsPerRoom = 10_000
     /// A named cursor is kept for this time after its last use, or for the retention time of its room if that is
@@ -20,9 +20,9 @@ package struct PartitionState: Sendable {
     package static let cursorIdle: UInt64 = 7 * 24 * 3600 * 1000
     /// If a room has the maximum number of cursors, a new one may replace a cursor that was unused for this time.
     static let cursorSpare: UInt64 = 24 * 3600 * 1000
-    /// The format of version 0.1.0. Rooms never end, and messages are never moved.
+    /// The format of version 0.1.0. Rooms are never deleted, and messages are never moved.
     static let firstFormat: UInt8 = 2
-    /// From this format on, rooms can end and messages can be moved.
+    /// From this format on, rooms can be deleted and messages can be moved.
     package static let endingFormat: UInt8 = 3
     /// From this format on, the positions of consumers belong to users.
     static let userFormat: UInt8 = 4
@@ -30,7 +30,7 @@ package struct PartitionState: Sendable {
     package static let identityFormat: UInt8 = 5
     package static let newestFormat = identityFormat
 
-    /// The newest format that all programs of a feature level can read.
+    /// The newest format that all nodes at a feature level can read.
     package static func format(at featureLevel: UInt16) -> UInt8 {
         switch featureLevel {
         case ...1: firstFormat
@@ -47,13 +47,13 @@ package struct PartitionState: Sendable {
     package internal(set) var namespaces: NamespaceTable?
     /// The seed for the epochs of rooms, or 0 until the first owner has configured the partition.
     package internal(set) var epochSeed: UInt64 = 0
-    /// The rules that this state follows, and the format of its snapshots. An entry changes it, so that replicas with
-    /// different program versions agree.
+    /// The rules that this state follows, and the format of its snapshots. An entry changes it, so that replicas
+    /// running different versions agree.
     package internal(set) var format = PartitionState.firstFormat
     var limits: RoomLimits { namespaces?.limits ?? RoomLimits() }
     /// True if messages of the room go through the log.
     package func stores(_ room: RoomName) -> Bool { namespaces?.deliveryClass(of: room).isLogged ?? true }
-    /// By slot. A room keeps its slot until it ends.
+    /// By slot. A room keeps its slot until it is deleted.
     var rooms: [Room] = []
     var freeSlots: [Int32] = []
     var roomIndex: [RoomName: Int] = [:]
@@ -85,7 +85,7 @@ package struct PartitionState: Sendable {
     var expiries = SlotQueue()
     /// By room: the first log entry that it needs.
     var logStarts = SlotQueue()
-    /// Empty rooms: since when they are empty, or when their cursors will have expired.
+    /// Empty rooms: when they became empty, or when their cursors will have expired.
     var vacancies = SlotQueue()
     /// By room: no key of its table expires before this.
     var keyExpiries = SlotQueue()
@@ -95,7 +95,8 @@ package struct PartitionState: Sendable {
     package internal(set) var retainedBytes = 0
     /// Approximate size of all messages that were dropped since this value was created.
     package internal(set) var forgottenBytes = 0
-    /// How often entries have looked at a room without publishing to it. It tells the cost of short commands.
+    /// How many times entries have visited a room without publishing to it. This measures the cost of commands that are
+    /// small but touch many rooms.
     package private(set) var roomVisits = 0
 
     struct Rejected: Equatable, Sendable {
@@ -264,7 +265,7 @@ package struct PartitionState: Sendable {
         format = newer
     }
 
-    /// Decides a command that a relay may have sent before, and answers a repeat with the first outcome.
+    /// Decides a command that a relay may have sent before, and answers a retry with the first outcome.
     mutating func applyOnce(
         in room: RoomName,
         _ relay: RelayID,
@@ -415,7 +416,7 @@ package struct PartitionState: Sendable {
         var due = Timestamp.max
         let retention = rooms[slot].policy.retentionMilliseconds
         if retention > 0 { due = now.later(by: retention) }
-        // A backlog that has reached its limit leaves older messages to retention.
+        // Once a consumer's backlog reaches its limit, its oldest messages are subject to retention again.
         if rooms[slot].isHeld { due = min(due, rooms[slot].nextTrim) }
         if !command.idempotencyKey.isEmpty { due = min(due, now.later(by: limits.keyWindow)) }
         if command.producer != nil { due = min(due, now.later(by: ProducerTable.producerIdle)) }
@@ -503,7 +504,7 @@ package struct PartitionState: Sendable {
         }
     }
 
-    /// Removes the messages of a room that ends from the size of the tail. Returns how many rows of `tailOrder` still
+    /// Subtracts the messages of a deleted room from the size of the tail. Returns how many rows of `tailOrder` still
     /// refer to them.
     mutating func dropTail(_ slot: Int) -> Int {
         tailBytes -= rooms[slot].tail.reduce(0) { $0 + $1.body.count }
@@ -522,7 +523,7 @@ package struct PartitionState: Sendable {
     package var logFloor: LogIndex { min(logStarts.first?.key ?? .max, applied + 1) }
 
     /// The epoch of a room, which is known before its first message. It depends on the partition's seed, the name, and
-    /// the era in which the room begins.
+    /// the era in which the room is created.
     private func epoch(of room: RoomName) -> UInt64 { epoch(of: room, in: eras.era(of: room)) }
 
     private func epoch(of room: RoomName, in era: UInt64) -> UInt64 {
@@ -539,8 +540,8 @@ package struct PartitionState: Sendable {
     }
 
     /// The head of a room at `time`, which may be later than the log's time. Leaves out expired messages even if no
-    /// entry has removed them yet. For retention by time, the first offset is only exact to a run, and `read` leaves
-    /// out the rest.
+    /// entry has removed them yet. For retention by time, the first offset is rounded down to the start of a run, and
+    /// `read` skips the remaining expired messages.
     package func head(of room: RoomName, at time: Timestamp) -> RoomHead {
         var head = head(of: room)
         guard let slot = roomIndex[room] else { return head }

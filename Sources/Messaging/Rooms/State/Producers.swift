@@ -11,9 +11,9 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     case duplicateUnknownOffset
     /// The producer has skipped a sequence number, and must send `expected` next.
     case sequenceGap(expected: UInt64)
-    /// The producer has a newer incarnation, with this epoch.
+    /// A newer generation of the producer has taken over.
     case fenced(currentEpoch: UInt64)
-    /// The producer is unknown or forgotten. It must start again at sequence 0 with a higher epoch.
+    /// The producer is unknown or forgotten. It must start again at sequence 0 with a higher generation.
     case unknownProducer
     /// A limit is reached: rooms per partition or producers per room.
     case limitReached
@@ -25,7 +25,8 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     case removed(UInt64)
     /// Nothing was published, because the condition with this index in `TableTerms` does not hold.
     case unmet(condition: UInt64)
-    /// The room has as many keys as it may, or the partition's tables would take more than `KeyedTable.bytesMax`.
+    /// The room has reached its limit on row keys, or the partition's tables would take more than
+    /// `KeyedTable.bytesMax`.
     case tableFull
     /// The user has created as many rooms in the partition as `UserLimits` allow. Since feature level 4.
     case tooManyRoomsOfUser
@@ -87,12 +88,12 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
 /// The idempotent producers and idempotency keys of one room. Only changed when entries are applied. Independent of the
 /// retention of messages.
 ///
-/// Producers and keys belong to users. Those of the unknown user, which include all from before feature level 4, count
-/// for everybody. Backends and clients are limited separately, so that clients cannot crowd out a backend's entries.
+/// Producers and keys belong to users. Those of the unknown user, which include all from before feature level 4, apply
+/// to every user. Backends and clients are limited separately, so that clients cannot crowd out a backend's entries.
 struct ProducerTable: Sendable {
     /// Number of publishes per producer whose offsets are remembered (Kafka's NUM_BATCHES_TO_RETAIN is 5).
     static let ringSize = 8
-    /// No setting may be higher, and snapshots with more elements are rejected.
+    /// The upper bound for the configurable limits. Snapshots with more elements are rejected.
     static let decodedMax = 10_000_000
     static let producerIdle: UInt64 = 24 * 3600 * 1000
 
@@ -190,7 +191,8 @@ struct ProducerTable: Sendable {
         if let stamp {
             let name = Name(user: user, bytes: stamp.id)
             if producers[name]?.advance(to: stamp, offset: offset, at: now) == nil {
-                // The user continues with a copy of a producer without a user, and so cannot fence others with it.
+                // If a producer with this id exists without a user, the user continues with a private copy of it, and
+                // so cannot fence others.
                 var producer = producers[name.withoutUser] ?? Producer(epoch: 0, lastSequence: 0, ring: [], lastTime: 0)
                 producer.advance(to: stamp, offset: offset, at: now)
                 let owned = name.compacted

@@ -1,13 +1,14 @@
 import DequeModule
 import Primitives
 
-/// Determines the epochs of new rooms. Rooms end and come back, and a client that returns with an old position must not
-/// mistake other messages for those that it has missed.
+/// Determines the epochs of new rooms. Rooms are deleted and recreated, and a client that returns with an old position
+/// must not mistake other messages for those that it has missed.
 ///
-/// A partition counts how many times rooms have ended: its *era*. The epoch of a room depends on the era in which it
-/// begins. While a room does not exist, its epoch therefore changes whenever other rooms end, although a client may
-/// have been told the previous one. Example: Ann is subscribed to her own room, which never had a message, while
-/// thousands of rooms for orders come and go. The owner names Ann's room in its commands, and the room keeps its era.
+/// A partition counts how many times it has deleted rooms: its *era*. The epoch of a room depends on the era in which
+/// it is created. While a room does not exist, its epoch would therefore change whenever other rooms are deleted,
+/// although a client may already know the previous one. Example: Ann is subscribed to her own room, which never had a
+/// message, while thousands of short-lived rooms come and go. The owner names Ann's room in its commands, and the room
+/// keeps its era.
 struct RoomEras: Sendable {
     /// A room keeps its era for this many eras after the owner last named it.
     static let keptFor: UInt64 = 256
@@ -33,7 +34,7 @@ struct RoomEras: Sendable {
         return mix
     }
 
-    /// The era in which a room that does not exist would begin.
+    /// The era in which a room that does not exist would be created.
     func era(of room: RoomName) -> UInt64 {
         kept.isEmpty ? current : kept[RoomEras.hash(of: room)]?.era ?? current
     }
@@ -51,12 +52,12 @@ struct RoomEras: Sendable {
         forget()
     }
 
-    /// Returns the era of a room that begins. From then on, the room itself stores its epoch.
+    /// Returns the era of a room that is being created. From then on, the room itself stores its epoch.
     mutating func begin(_ room: RoomName) -> UInt64 {
         kept.isEmpty ? current : kept.removeValue(forKey: RoomEras.hash(of: room))?.era ?? current
     }
 
-    /// Begins a new era because rooms have ended.
+    /// Starts a new era because rooms were deleted.
     mutating func advance() {
         current += 1
         forget()

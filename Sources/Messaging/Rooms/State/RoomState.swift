@@ -51,7 +51,7 @@ extension PartitionState {
         /// Marks a free slot.
         static let free = Room(name: RoomName([UInt8]()), epoch: 0, policy: NamespacePolicy())
 
-        /// Whether only subscribers would notice if the room ended.
+        /// Whether only subscribers would notice if the room were deleted.
         var isEmpty: Bool { first == next && producers.isEmpty && !hasTable }
 
         /// The first log entry that the room needs, or nil.
@@ -60,7 +60,7 @@ extension PartitionState {
             return marks.reduce(first.index) { min($0, $1.index) }
         }
 
-        /// The mark of the first run that was not moved.
+        /// The anchor of the first run that was not moved.
         var firstInPlace: Mark? {
             var low = 0
             var high = marks.count
@@ -132,7 +132,7 @@ extension PartitionState {
             return publication
         }
 
-        /// Appends messages that have their offsets and times already, and lie in the log as a moved run does.
+        /// Appends messages that already have offsets and timestamps, and are stored in the log like a moved run.
         mutating func append(run publications: [Publication], index: LogIndex, ordinal: UInt32) {
             let run = MovedRoom.Run(bytesBefore: bytes, publications: publications)
             marks.append(contentsOf: runMarks(of: run, index: index, ordinal: ordinal))
@@ -177,7 +177,7 @@ extension PartitionState {
             return time - mark.timestamp >= policy.retentionMilliseconds / PartitionState.marksPerRetention
         }
 
-        /// Applies retention, as far as no cursor holds the messages.
+        /// Applies retention, except to messages that a cursor holds.
         mutating func trim(now: Timestamp) {
             let retained = firstRetained(at: now)
             let floor = retained > first && isHeld ? min(retained, firstHeld) : retained
@@ -198,12 +198,12 @@ extension PartitionState {
             return max(floor, run?.offset ?? 0)
         }
 
-        /// Goes through the runs after the first one while `isPassed` is true, and returns the last of them.
+        /// Returns the last of the consecutive runs after the first one for which `isPassed` is true.
         private func lastLaterRun(where isPassed: (Mark) -> Bool) -> Mark? {
             guard marks.count > 1, isPassed(marks[1]) else { return nil }
             var (low, high) = (1, marks.count)
             while high - low > 1 {
-                // Only a held room has many runs beyond its retention.
+                // Only a held room has enough runs beyond its retention to make a binary search worthwhile.
                 let probe = isHeld ? (low + high) / 2 : low + 1
                 if isPassed(marks[probe]) { low = probe } else { high = probe }
             }
@@ -250,7 +250,7 @@ extension PartitionState {
             guard
                 moved.runs.allSatisfy({ $0.publications.last!.offset < next && $0.bytesBefore <= bytes }),
                 moved.rest.map({ $0.bytesBefore <= bytes }) ?? true
-            else { return assertionFailure("messages of a room that it never had") }
+            else { return assertionFailure("a move contains messages that the room never had") }
             var rows = marks.filter { $0.index >= upTo }
             for (number, run) in moved.runs.enumerated() {
                 rows += runMarks(of: run, index: index, ordinal: ordinal + UInt32(number))

@@ -7,7 +7,7 @@ struct SlotQueue: Sendable {
     private struct Row {
         var key: UInt64
         var slot: Int32
-        /// Decides between equal keys.
+        /// Breaks ties between equal keys.
         var rank: UInt32
 
         func precedes(_ other: Row) -> Bool { key != other.key ? key < other.key : rank < other.rank }
@@ -27,7 +27,7 @@ struct SlotQueue: Sendable {
         return heap[Int(places[slot])].key
     }
 
-    /// - Parameter rank: counts when the slot enters the queue.
+    /// - Parameter rank: ignored if the slot is already in the queue.
     mutating func set(_ slot: Int, to key: UInt64, rank: UInt32 = 0) {
         while places.count <= slot { places.append(-1) }
         if places[slot] < 0 {

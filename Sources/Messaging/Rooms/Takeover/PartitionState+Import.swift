@@ -1,9 +1,9 @@
 import DequeModule
 import Primitives
 
-/// Takes over rooms from another system, part by part. Their messages lie in the log as moved runs do.
+/// Imports rooms from another system, part by part. Their messages are stored in the log like moved runs.
 ///
-/// Parts may be repeated, left out or late, because a takeover can be given up and begun again at any node. None of
+/// Parts may be repeated, missing or late, because a takeover can be aborted and restarted on any node. None of
 /// that may leave a hole in a room, or change one that the cluster has begun to serve.
 extension PartitionState {
     /// - Parameter ordinal: the position of the part's messages among the runs of the entry.

@@ -1,10 +1,10 @@
 import Primitives
 
 /// A part of a room that another system has kept until now. Messages keep their epoch, offsets and times, so that
-/// clients go on where they were.
+/// clients resume where they left off.
 ///
 /// A part travels to the log like a publish. Its outcome is the room's last position, which tells the sender where to
-/// go on.
+/// continue.
 package struct RoomPart: Equatable, Sendable {
     /// The position of a named consumer.
     package struct Cursor: Equatable, Sendable {
@@ -36,7 +36,8 @@ package struct RoomPart: Equatable, Sendable {
     package var room: RoomName
     /// Epochs only grow in the other system. A part of a newer one replaces the room.
     package var epoch: UInt64
-    /// The offset of the first publication. Without any, it says that all messages before it are gone.
+    /// The offset of the first publication. In a part without publications, it means that all earlier messages are
+    /// gone.
     package var first: UInt64
     /// Their offsets are consecutive.
     package var publications: [Publication]
@@ -61,7 +62,7 @@ package struct RoomPart: Equatable, Sendable {
         self.keys = keys
     }
 
-    /// The first byte, which no `PublishCommand` has. Since feature level 3.
+    /// The first byte of the encoding. No `PublishCommand` starts with it. Since feature level 3.
     private static let tag: UInt8 = 0x80
 
     /// Whether a command of a relay's stream is a part, and not a publish.
@@ -125,7 +126,7 @@ package struct RoomPart: Equatable, Sendable {
         try reader.expectEnd()
     }
 
-    /// Whether a part with these names could be decoded. Any program may have written them into Redis.
+    /// Whether a part with this room name and head could be decoded. Any program may have written them to Redis.
     package static func fits(room: RoomName, head: RoomHead) -> Bool {
         room.count <= 1024 && head.epoch != 0 && head.first > 0 && head.next < 1 << 39
     }
