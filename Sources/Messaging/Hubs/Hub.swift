@@ -395,9 +395,9 @@ package final class Hub {
     }
 
     /// Requests a page of the room's scheduled messages. Answered by `.channels`.
-    package func scheduled(_ token: RequestToken, room: RoomName, after place: SchedulePlace, limit: Int) {
+    package func scheduled(_ token: RequestToken, room: RoomName, after position: SchedulePlace, limit: Int) {
         guard acceptsOperations else { return context.emit(.channels(token, .failure(.operationsUnsupported))) }
-        channels(token, query: .scheduled(room.compacted(), after: place, limit: min(limit, SchedulePage.limitMax)))
+        channels(token, query: .scheduled(room.compacted(), after: position, limit: min(limit, SchedulePage.limitMax)))
     }
 
     // MARK: Keyed rooms

@@ -82,22 +82,22 @@ extension Delivery<Frame> {
 
     @Test("Each connection gets what its lane took, in order, while lanes open, close and hold", arguments: 1...20)
     func againstPlainLists(seed: UInt64) {
-        var chance = Xoshiro256(seed: seed)
+        var random = Xoshiro256(seed: seed)
         var delivery = Delivery<Frame>(maxFrames: 6)
         var lanes: [UInt32: (form: UInt8, isDirect: Bool, frames: [String])] = [:]
         for step in 0..<500 {
-            let slot = UInt32(chance.below(8))
-            switch chance.below(12) {
+            let slot = UInt32(random.below(8))
+            switch random.below(12) {
             case 0, 1, 2:
                 guard lanes[slot] == nil else { continue }
-                let form = UInt8(chance.below(8))
+                let form = UInt8(random.below(8))
                 lanes[slot] = (form, true, [])
                 delivery.open(slot, form: form)
             case 3:
                 lanes[slot] = nil
                 delivery.close(slot)
             case 4:
-                let isDirect = chance.below(2) == 0
+                let isDirect = random.below(2) == 0
                 lanes[slot]?.isDirect = isDirect
                 delivery.setDirect(slot, isDirect)
             case 5:
@@ -110,7 +110,7 @@ extension Delivery<Frame> {
                 #expect(delivery.frames(of: list).map { String(decoding: $0.bytes, as: UTF8.self) } == lane.frames)
                 lanes[slot]?.frames = []
             default:
-                let slots = Array<UInt32>(0..<10).filter { _ in chance.below(3) > 0 }
+                let slots = Array<UInt32>(0..<10).filter { _ in random.below(3) > 0 }
                 let served = delivery.spread(to: slots) { Frame("\(step)/\($0) ") }
                 let open = slots.filter { lanes[$0] != nil }
                 let taking = open.filter { lanes[$0]!.isDirect && lanes[$0]!.frames.count < 6 }

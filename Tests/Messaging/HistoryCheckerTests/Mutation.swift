@@ -143,11 +143,11 @@ struct Mutation: Sendable, CustomTestStringConvertible {
             }
             let a = run.history.records[sends[3]].message
             let b = run.history.records[sends[4]].message
-            run.exchangeEverywhere(a, b, room: 1)
+            run.swapEverywhere(a, b, room: 1)
         },
         Mutation("messages far apart are swapped", .realTimeOrder) { run in
             for index in run.history.records.indices { run.history.records[index].sequence = 0 }
-            run.exchangeEverywhere(run.logs[0][20], run.logs[0][40], room: 1)
+            run.swapEverywhere(run.logs[0][20], run.logs[0][40], room: 1)
         },
         Mutation("a head read misses what was acknowledged", .staleRead) { run in
             let index = run.records { $0.kind == .read && $0.offset > 30 }[2]

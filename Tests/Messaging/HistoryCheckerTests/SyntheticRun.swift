@@ -229,7 +229,7 @@ struct SyntheticRun {
     }
 
     /// Swaps two messages in every observation, as if the log itself had them in the opposite order.
-    mutating func exchangeEverywhere(_ a: UInt64, _ b: UInt64, room: UInt32) {
+    mutating func swapEverywhere(_ a: UInt64, _ b: UInt64, room: UInt32) {
         let offsetOfA = UInt64(logs[Int(room) - 1].firstIndex(of: a)! + 1)
         let offsetOfB = UInt64(logs[Int(room) - 1].firstIndex(of: b)! + 1)
         for index in history.records.indices where history.records[index].room == room {

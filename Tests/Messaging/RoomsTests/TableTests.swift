@@ -42,20 +42,20 @@ extension Partition {
 @Suite struct TableTests {
     @Test("a table has the newest value of each key, in pages and in snapshots", arguments: 0..<UInt64(3))
     func likeDictionary(seed: UInt64) throws {
-        var (partition, chance) = (try Partition(), Xoshiro256(seed: seed))
+        var (partition, random) = (try Partition(), Xoshiro256(seed: seed))
         var model: [String: (value: String, deadline: Timestamp)] = [:]
         for step in 1...1500 {
-            let key = (chance.below(2) == 0 ? "k" : "keys that begin alike ") + "\(chance.below(150))"
-            partition.now += chance.below(3)
-            if chance.below(4) == 0 {
+            let key = (random.below(2) == 0 ? "k" : "keys that begin alike ") + "\(random.below(150))"
+            partition.now += random.below(3)
+            if random.below(4) == 0 {
                 try partition.set(key, nil)
                 model[key] = nil
             } else {
                 let value = String(
                     repeating: "\(step % 10)",
-                    count: Int(chance.below(chance.below(40) == 0 ? 6000 : 90))
+                    count: Int(random.below(random.below(40) == 0 ? 6000 : 90))
                 )
-                let life = chance.below(3) == 0 ? 1 + chance.below(200) : 0
+                let life = random.below(3) == 0 ? 1 + random.below(200) : 0
                 try partition.set(key, value, TableTerms(timeToLive: life))
                 model[key] = (value, life == 0 ? .max : partition.now + life)
             }
@@ -73,23 +73,23 @@ extension Partition {
 
     @Test("long entries with changes of a large table, and other publishes between them, are applied in order")
     func largeTable() throws {
-        var (partition, chance) = (try Partition(), Xoshiro256(seed: 1))
+        var (partition, random) = (try Partition(), Xoshiro256(seed: 1))
         var model: [String: String] = [:]
         var sequence: UInt64 = 0
         for _ in 0..<120 {
             try partition.entry { batch in
                 for _ in 0..<100 {
                     sequence += 1
-                    let number = chance.below(5000)
+                    let number = random.below(5000)
                     let key = (number % 3 == 0 ? "devices that begin alike:" : "device:") + "\(number)"
                     let value = String(repeating: "\(sequence) ", count: 16)
                     var message = MessageBody(payload: Array(value.utf8)[...])
                     message.key = Array(key.utf8)
-                    var command = PublishCommand(RoomName(chance.below(10) == 0 ? "other" : "t"), message)
-                    if chance.below(5) == 0 { command.idempotencyKey = Array("\(sequence)".utf8)[...] }
-                    if chance.below(5) == 0 { command.terms?.conditions = [.absent(Array("nobody".utf8))] }
+                    var command = PublishCommand(RoomName(random.below(10) == 0 ? "other" : "t"), message)
+                    if random.below(5) == 0 { command.idempotencyKey = Array("\(sequence)".utf8)[...] }
+                    if random.below(5) == 0 { command.terms?.conditions = [.absent(Array("nobody".utf8))] }
                     if command.room == RoomName("t") { model[key] = value }
-                    if chance.below(50) == 0 { batch.housekeeping() }
+                    if random.below(50) == 0 { batch.housekeeping() }
                     let relay = RelayID(rawValue: 2)
                     batch.publish(
                         relay: relay,
@@ -109,13 +109,13 @@ extension Partition {
         arguments: 0..<UInt64(3)
     )
     func backlog(seed: UInt64) throws {
-        var (eager, lazy, chance) = (try Partition(), try Partition(), Xoshiro256(seed: seed))
+        var (eager, lazy, random) = (try Partition(), try Partition(), Xoshiro256(seed: seed))
         var refused = 0
         for step in 1...3000 {
-            let key = "k\(chance.below(60))"
-            let value = step > 1500 && chance.below(20) == 0 ? nil : String(repeating: "1", count: 1 + step % 70)
+            let key = "k\(random.below(60))"
+            let value = step > 1500 && random.below(20) == 0 ? nil : String(repeating: "1", count: 1 + step % 70)
             var terms = TableTerms(keysMax: step < 100 || step > 1500 ? 40 : 0)
-            if step > 1500, chance.below(20) == 0 { terms.conditions = [.absent(Array(key.utf8))] }
+            if step > 1500, random.below(20) == 0 { terms.conditions = [.absent(Array(key.utf8))] }
             let outcome = try eager.set(key, value, terms)
             while eager.state.hasTableBacklog { eager.state.reduceTableBacklog() }
             try #require(try lazy.set(key, value, terms) == outcome)
@@ -123,7 +123,7 @@ extension Partition {
             if step == 1600 {
                 lazy.state = try PartitionState(partition: PartitionID(3), snapshot: lazy.state.encodeSnapshot())
             }
-            if step > 1500, chance.below(10) == 0 { lazy.state.reduceTableBacklog() }
+            if step > 1500, random.below(10) == 0 { lazy.state.reduceTableBacklog() }
             if step % 100 == 0 { try #require(lazy.state.encodeSnapshot() == eager.state.encodeSnapshot()) }
             try #require((0...256 << 10).contains(lazy.state.tableBytes - eager.state.tableBytes))
         }
@@ -133,14 +133,14 @@ extension Partition {
 
     @Test("keys of any content and length are sorted bytewise", arguments: 0..<UInt64(3))
     func order(seed: UInt64) {
-        var (table, chance) = (KeyedTable(), Xoshiro256(seed: seed))
+        var (table, random) = (KeyedTable(), Xoshiro256(seed: seed))
         var model: [[UInt8]: UInt64] = [:]
         for offset in 1...UInt64(6000) {
             // Zeros look like the padding of a short key, and long keys share a prefix.
-            let start = [UInt8](repeating: 0, count: Int(chance.below(20)))
-            let key = start + (0...chance.below(4)).map { _ in [0, 1, 0x80, 0xff][Int(chance.below(4))] }
-            let isRemoval = chance.below(offset < 4000 ? 5 : 1) == 0
-            let value = [UInt8](repeating: 7, count: Int(chance.below(chance.below(500) == 0 ? 70_000 : 40)))
+            let start = [UInt8](repeating: 0, count: Int(random.below(20)))
+            let key = start + (0...random.below(4)).map { _ in [0, 1, 0x80, 0xff][Int(random.below(4))] }
+            let isRemoval = random.below(offset < 4000 ? 5 : 1) == 0
+            let value = [UInt8](repeating: 7, count: Int(random.below(random.below(500) == 0 ? 70_000 : 40)))
             let body = isRemoval ? MessageBody(removing: key) : MessageBody(payload: value[...], key: key)
             #expect(table.publication(of: key[...], at: 0)?.offset == model[key])
             table.apply(Publication(offset: offset, timestamp: 1, body: body.encoded()[...]))

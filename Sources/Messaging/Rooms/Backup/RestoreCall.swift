@@ -25,7 +25,7 @@ package enum RestoreCall: Equatable, Sendable {
         }
         switch self {
         case .history(let room, let after, let limit): write(0, room, after, UInt64(limit))
-        case .scheduled(let room, let place): write(1, room, place.due, place.serial)
+        case .scheduled(let room, let position): write(1, room, position.due, position.serial)
         case .publish(let commands): write(2, commands: commands.map { $0.encoded() })
         case .operation(let operations): write(3, commands: operations.map { $0.encoded() })
         }

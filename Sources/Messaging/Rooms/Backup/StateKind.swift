@@ -62,7 +62,7 @@ extension StateTally {
         case .rooms: eachRoom({ _ in 1 }) { $1.writeVarint($0.next) }
         case .messages:
             eachRoom({ Int($0.next - $0.first) }) { room, writer in
-                for number in [room.first, room.bytes, room.lastTime] + room.marks.map(\.index) {
+                for number in [room.first, room.bytes, room.lastTime] + room.anchors.map(\.index) {
                     writer.writeVarint(number)
                 }
             }

@@ -10,7 +10,7 @@ package struct CursorBatch {
     private static let limit = 65_536
 
     private var updates: [CursorUpdate] = []
-    private var places: [Owner: Int] = [:]
+    private var indices: [Owner: Int] = [:]
 
     package init() {}
 
@@ -19,26 +19,26 @@ package struct CursorBatch {
 
     package mutating func note(_ update: CursorUpdate) {
         let owner = Owner(room: update.room, consumer: update.consumer)
-        if let place = places[owner] {
-            let former = updates[place]
-            updates[place] = update
+        if let index = indices[owner] {
+            let former = updates[index]
+            updates[index] = update
             guard former.position.epoch == update.position.epoch else { return }
-            updates[place].details.failures = max(former.details.failures, update.details.failures)
+            updates[index].details.failures = max(former.details.failures, update.details.failures)
         } else if updates.count < CursorBatch.limit {
-            places[owner] = updates.count
+            indices[owner] = updates.count
             updates.append(update)
         }
     }
 
     package func update(of consumer: [UInt8], in room: RoomName) -> CursorUpdate? {
-        places[Owner(room: room, consumer: consumer)].map { updates[$0] }
+        indices[Owner(room: room, consumer: consumer)].map { updates[$0] }
     }
 
     /// Empties the batch, and returns the positions in the order in which their consumers first appeared.
     package mutating func take() -> [CursorUpdate] {
         let taken = updates
         updates.removeAll(keepingCapacity: true)
-        places.removeAll(keepingCapacity: true)
+        indices.removeAll(keepingCapacity: true)
         return taken
     }
 }

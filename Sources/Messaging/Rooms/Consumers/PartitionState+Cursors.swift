@@ -41,7 +41,7 @@ extension PartitionState {
         case .free: break
         }
         rooms[slot].cursors.append(
-            CursorTable.Cursor(
+            RoomCursors.Cursor(
                 consumer: update.consumer,
                 offset: position.offset,
                 lastTime: now,
@@ -51,8 +51,8 @@ extension PartitionState {
         return true
     }
 
-    private func space(forCursorOf author: Author, in slot: Int) -> CursorTable.Space {
-        let idleBefore = format > PartitionState.firstFormat ? now - min(now, PartitionState.cursorSpare) : 0
+    private func space(forCursorOf author: Author, in slot: Int) -> RoomCursors.Space {
+        let idleBefore = format > PartitionState.firstFormat ? now - min(now, PartitionState.cursorReplaceableAfter) : 0
         return rooms[slot].cursors.space(for: author, limit: PartitionState.cursorsPerRoom, idleBefore: idleBefore)
     }
 
@@ -60,7 +60,7 @@ extension PartitionState {
         format < PartitionState.userFormat ? ConsumerName.withoutUser(consumer) : consumer
     }
 
-    private func row(_ consumer: [UInt8], in room: RoomName) -> CursorTable.Cursor? {
+    private func row(_ consumer: [UInt8], in room: RoomName) -> RoomCursors.Cursor? {
         guard let slot = roomIndex[room] else { return nil }
         return rooms[slot].cursors[knownName(of: consumer)]
     }

@@ -18,7 +18,7 @@ struct KeyedRoomTables: Sendable {
     /// The buffer that holds the encoded rows.
     private var memory: [UInt8] = []
     /// The number of rows at the front of the backlog that are already in their tables.
-    private var entered = 0
+    private var flushed = 0
     /// The number of keys in all tables, and the size of their messages. Rows in the backlog are counted as new keys.
     private var keyCount = 0
     private(set) var byteCount = 0
@@ -29,7 +29,7 @@ struct KeyedRoomTables: Sendable {
     // MARK: Reading
 
     mutating func table(in slot: Int) -> KeyedTable? {
-        catchUp()
+        flush()
         return tables[slot]
     }
 
@@ -50,7 +50,7 @@ struct KeyedRoomTables: Sendable {
     mutating func apply(_ publication: Publication, timeToLive: UInt64, in slot: Int) -> Bool {
         let (offset, timestamp) = (publication.offset, publication.timestamp)
         if publication.body.withUnsafeBytes({ postpone($0, offset, timestamp, timeToLive, slot) }) { return true }
-        catchUp()
+        flush()
         change(slot) { $0.apply(publication, timeToLive: timeToLive) }
         if tables[slot]?.isEmpty == true { tables[slot] = nil }
         return tables[slot] != nil
@@ -66,7 +66,7 @@ struct KeyedRoomTables: Sendable {
     ) -> Bool {
         let size = body.count + TableRow.overheadMax
         guard size <= KeyedRoomTables.backlogBytes else { return false }
-        if backlogEnd + size > KeyedRoomTables.backlogBytes { catchUp() }
+        if backlogEnd + size > KeyedRoomTables.backlogBytes { flush() }
         let start = backlogEnd
         if memory.count < start + size { memory += repeatElement(0, count: max(size, memory.count)) }
         let row = memory.withUnsafeMutableBytes { NewRow(body, offset, timestamp, timeToLive, into: $0, at: start) }
@@ -80,28 +80,28 @@ struct KeyedRoomTables: Sendable {
     private var backlogEnd: Int { backlog.last?.whole.upperBound ?? 0 }
 
     /// Flushes the oldest rows of the backlog. This takes a few microseconds.
-    mutating func enterSome() {
-        let limit = min(entered + KeyedRoomTables.step, backlog.count)
+    mutating func flushSome() {
+        let limit = min(flushed + KeyedRoomTables.step, backlog.count)
         var rows: [NewRow] = []
         swap(&rows, &backlog)
-        while entered < limit {
-            let slot = slots[entered]
-            let run = entered..<(slots[entered..<limit].firstIndex { $0 != slot } ?? limit)
+        while flushed < limit {
+            let slot = slots[flushed]
+            let run = flushed..<(slots[flushed..<limit].firstIndex { $0 != slot } ?? limit)
             for index in run { (keyCount, byteCount) = (keyCount - 1, byteCount - rows[index].bodyBytes) }
             change(slot) { [memory] table in
                 rows.withUnsafeMutableBufferPointer { rows in
                     memory.withUnsafeBytes { table.set(UnsafeMutableBufferPointer(rebasing: rows[run]), in: $0) }
                 }
             }
-            entered = run.upperBound
+            flushed = run.upperBound
         }
         swap(&rows, &backlog)
-        guard entered == backlog.count else { return }
+        guard flushed == backlog.count else { return }
         let isSmall = memory.count <= 16 << 10
         backlog.removeAll(keepingCapacity: isSmall)
         slots.removeAll(keepingCapacity: isSmall)
         if !isSmall { memory = [] }
-        entered = 0
+        flushed = 0
     }
 
     private mutating func change(_ slot: Int, _ body: (inout KeyedTable) -> Void) {
@@ -114,8 +114,8 @@ struct KeyedRoomTables: Sendable {
         (keyCount, byteCount) = (keyCount + keys, byteCount + bytes)
     }
 
-    private mutating func catchUp() {
-        while hasBacklog { enterSome() }
+    private mutating func flush() {
+        while hasBacklog { flushSome() }
     }
 
     /// Expires all rows of a room, and returns the number of its keys. Nil if it has no table.
@@ -127,7 +127,7 @@ struct KeyedRoomTables: Sendable {
 
     /// See `KeyedTable.expired`. Nil if the room has no table.
     mutating func expired(in slot: Int, at time: Timestamp, limit: Int) -> KeyedTable.Expired? {
-        catchUp()
+        flush()
         return tables[slot]?.expired(at: time, limit: limit)
     }
 
@@ -136,7 +136,7 @@ struct KeyedRoomTables: Sendable {
     /// All tables, sorted by slot.
     var all: [(slot: Int, table: KeyedTable)] {
         var copy = self
-        copy.catchUp()
+        copy.flush()
         return copy.tables.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
 

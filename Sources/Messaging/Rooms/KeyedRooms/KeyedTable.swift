@@ -30,7 +30,7 @@ package struct KeyedTable: Sendable {
 
     /// Returns the key's publication, unless it has expired at `time`.
     package func publication(of key: ArraySlice<UInt8>, at time: Timestamp) -> Publication? {
-        guard let (block, row) = find(key), !isOver(row, at: time) else { return nil }
+        guard let (block, row) = find(key), !hasExpired(row, at: time) else { return nil }
         return publication(row, in: block)
     }
 
@@ -74,13 +74,13 @@ package struct KeyedTable: Sendable {
                 return false
             }
             (seen, last) = (seen + 1, own)
-            if !isOver(row, at: time) { publications.append(publication(row, in: block)) }
+            if !hasExpired(row, at: time) { publications.append(publication(row, in: block)) }
             return true
         }
         return (publications, next)
     }
 
-    private func isOver(_ row: TableRow, at time: Timestamp) -> Bool {
+    private func hasExpired(_ row: TableRow, at time: Timestamp) -> Bool {
         row.deadline <= time || row.offset <= cleared.upTo
     }
 
@@ -96,7 +96,7 @@ package struct KeyedTable: Sendable {
             return (block, blocks[block].rows(before: TableKey(key)))
         }
         while block < blocks.count {
-            for place in first..<blocks[block].count where !visit(block, blocks[block][place]) { return }
+            for index in first..<blocks[block].count where !visit(block, blocks[block][index]) { return }
             (block, first) = (block + 1, 0)
         }
     }
@@ -106,7 +106,7 @@ package struct KeyedTable: Sendable {
         return key.withUnsafeBytes { bytes in
             let key = TableKey(bytes)
             let block = self.block(for: key, fence: key.fence)
-            return blocks[block].place(of: key, tag: key.tag).map { (block, blocks[block][$0]) }
+            return blocks[block].index(of: key, tag: key.tag).map { (block, blocks[block][$0]) }
         }
     }
 
@@ -186,7 +186,7 @@ package struct KeyedTable: Sendable {
             byteCount -= former.bodyBytes
             if former.offset <= cleared.upTo { cleared.count -= 1 }
         }
-        guard !blocks[block].isFit else { return }
+        guard !blocks[block].isValidSize else { return }
         let others = blocks[block].rows.withUnsafeBytes { RowBlock.blocks(of: $0, due: blocks[block].due) }
         replaceBlocks(block..<(block + 1), with: others)
     }
@@ -213,9 +213,9 @@ package struct KeyedTable: Sendable {
             if blocks[block].due <= time {
                 guard rows.count < limit else { return (rows, 0) }
                 var earliest = Timestamp.max
-                for place in 0..<blocks[block].count {
-                    let row = blocks[block][place]
-                    if isOver(row, at: time) { rows.append((Array(blocks[block].bytes[row.key]), row.offset)) }
+                for index in 0..<blocks[block].count {
+                    let row = blocks[block][index]
+                    if hasExpired(row, at: time) { rows.append((Array(blocks[block].bytes[row.key]), row.offset)) }
                     earliest = min(earliest, row.offset <= cleared.upTo ? 0 : row.deadline)
                 }
                 blocks[block].due = earliest

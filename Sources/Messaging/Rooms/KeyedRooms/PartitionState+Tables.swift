@@ -40,7 +40,7 @@ extension PartitionState {
     package var hasTableBacklog: Bool { tables.hasBacklog }
 
     /// Flushes some of these changes. This has no visible effect, but saves a later reader the time.
-    package mutating func reduceTableBacklog() { tables.enterSome() }
+    package mutating func reduceTableBacklog() { tables.flushSome() }
 
     /// The size of the messages in all tables, or a little more while there is a backlog.
     package var tableBytes: Int { tables.byteCount }

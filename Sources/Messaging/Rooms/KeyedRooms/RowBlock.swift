@@ -53,14 +53,14 @@ struct RowBlock: Sendable {
     var rows: ArraySlice<UInt8> { bytes[RowBlock.directoryBytes...] }
 
     /// The ranges of the returned row refer to `bytes`.
-    subscript(place: Int) -> TableRow { bytes.withUnsafeBytes { TableRow($0, at: RowBlock.start(place, in: $0)) } }
+    subscript(index: Int) -> TableRow { bytes.withUnsafeBytes { TableRow($0, at: RowBlock.start(index, in: $0)) } }
 
     func withFirstKey<Result>(_ body: (TableKey) -> Result) -> Result {
         bytes.withUnsafeBytes { body(RowBlock.key(0, in: $0)) }
     }
 
     /// Returns the index of the key's row.
-    func place(of key: TableKey, tag: UInt8) -> Int? {
+    func index(of key: TableKey, tag: UInt8) -> Int? {
         bytes.withUnsafeBytes { bytes in
             (0..<count).first { bytes[$0] == tag && RowBlock.key($0, in: bytes).compare(key) == 0 }
         }
@@ -78,16 +78,16 @@ struct RowBlock: Sendable {
         }
     }
 
-    private static func start(_ place: Int, in bytes: UnsafeRawBufferPointer) -> Int {
-        Int(bytes.loadUnaligned(fromByteOffset: rowsMax + 2 * place, as: UInt16.self))
+    private static func start(_ index: Int, in bytes: UnsafeRawBufferPointer) -> Int {
+        Int(bytes.loadUnaligned(fromByteOffset: rowsMax + 2 * index, as: UInt16.self))
     }
 
-    private func end(_ place: Int, in bytes: UnsafeRawBufferPointer) -> Int {
-        place + 1 < count ? RowBlock.start(place + 1, in: bytes) : bytes.count
+    private func end(_ index: Int, in bytes: UnsafeRawBufferPointer) -> Int {
+        index + 1 < count ? RowBlock.start(index + 1, in: bytes) : bytes.count
     }
 
-    private static func key(_ place: Int, in bytes: UnsafeRawBufferPointer) -> TableKey {
-        TableKey(TableRow.key(in: bytes, at: start(place, in: bytes)))
+    private static func key(_ index: Int, in bytes: UnsafeRawBufferPointer) -> TableKey {
+        TableKey(TableRow.key(in: bytes, at: start(index, in: bytes)))
     }
 
     // MARK: Prefetching
@@ -102,9 +102,9 @@ struct RowBlock: Sendable {
     /// Prefetches the beginning of the first row with this tag.
     func prefetchRow(_ tag: UInt8) {
         bytes.withUnsafeBytes { bytes in
-            guard let place = (0..<count).first(where: { bytes[$0] == tag }) else { return }
-            let start = RowBlock.start(place, in: bytes)
-            UnsafeRawBufferPointer(rebasing: bytes[start...].prefix(min(end(place, in: bytes) - start + 48, 256)))
+            guard let index = (0..<count).first(where: { bytes[$0] == tag }) else { return }
+            let start = RowBlock.start(index, in: bytes)
+            UnsafeRawBufferPointer(rebasing: bytes[start...].prefix(min(end(index, in: bytes) - start + 48, 256)))
                 .prefetch()
         }
     }
@@ -112,57 +112,57 @@ struct RowBlock: Sendable {
     // MARK: Changing
 
     /// Sets the key's row, or removes it if `row` is empty, and returns a summary of the previous row. A block that is
-    /// not `isFit` afterwards has to be replaced by `RowBlock.blocks` of its rows.
+    /// not `isValidSize` afterwards has to be replaced by `RowBlock.blocks` of its rows.
     mutating func put(_ row: UnsafeRawBufferPointer, for key: TableKey, tag: UInt8) -> TableRow.Summary? {
-        guard let place = place(of: key, tag: tag) else {
+        guard let index = index(of: key, tag: tag) else {
             guard !row.isEmpty else { return nil }
-            let place = rows(before: key)
-            let start = place < count ? bytes.withUnsafeBytes { RowBlock.start(place, in: $0) } : bytes.count
-            replace(start..<start, at: place, with: row, tag)
+            let index = rows(before: key)
+            let start = index < count ? bytes.withUnsafeBytes { RowBlock.start(index, in: $0) } : bytes.count
+            replace(start..<start, at: index, with: row, tag)
             return nil
         }
         let (range, former) = bytes.withUnsafeBytes { bytes in
-            let start = RowBlock.start(place, in: bytes)
-            return (start..<end(place, in: bytes), TableRow.Summary(bytes, at: start))
+            let start = RowBlock.start(index, in: bytes)
+            return (start..<end(index, in: bytes), TableRow.Summary(bytes, at: start))
         }
         if range.count == row.count {
             bytes.withUnsafeMutableBytes { UnsafeMutableRawBufferPointer(rebasing: $0[range]).copyMemory(from: row) }
         } else {
-            replace(range, at: place, with: row, tag)
+            replace(range, at: index, with: row, tag)
         }
         return former
     }
 
     /// False if the block is empty or too full.
-    var isFit: Bool { count == 1 || (2...RowBlock.rowsMax).contains(count) && bytes.count <= RowBlock.bytesMax }
+    var isValidSize: Bool { count == 1 || (2...RowBlock.rowsMax).contains(count) && bytes.count <= RowBlock.bytesMax }
 
-    private mutating func replace(_ range: Range<Int>, at place: Int, with row: UnsafeRawBufferPointer, _ tag: UInt8) {
+    private mutating func replace(_ range: Range<Int>, at index: Int, with row: UnsafeRawBufferPointer, _ tag: UInt8) {
         let (removed, added) = (range.isEmpty ? 0 : 1, row.isEmpty ? 0 : 1)
-        let following = (place + removed)..<count
+        let following = (index + removed)..<count
         bytes.replaceSubrange(range, with: row)
         count += added - removed
-        guard isFit else { return }
+        guard isValidSize else { return }
         move(following, by: added - removed, bytes: row.count - range.count)
-        if added == 1 { note(tag, range.lowerBound, at: place) }
+        if added == 1 { note(tag, range.lowerBound, at: index) }
         if bytes.count * 4 < bytes.capacity { bytes = bytes.withUnsafeBytes { [UInt8]($0) } }
     }
 
-    private mutating func note(_ tag: UInt8, _ start: Int, at place: Int) {
-        bytes.withUnsafeMutableBytes { RowBlock.note(tag, start, at: place, in: $0) }
+    private mutating func note(_ tag: UInt8, _ start: Int, at index: Int) {
+        bytes.withUnsafeMutableBytes { RowBlock.note(tag, start, at: index, in: $0) }
     }
 
-    private static func note(_ tag: UInt8, _ start: Int, at place: Int, in bytes: UnsafeMutableRawBufferPointer) {
-        bytes[place] = tag
-        bytes.storeBytes(of: UInt16(start), toByteOffset: rowsMax + 2 * place, as: UInt16.self)
+    private static func note(_ tag: UInt8, _ start: Int, at index: Int, in bytes: UnsafeMutableRawBufferPointer) {
+        bytes[index] = tag
+        bytes.storeBytes(of: UInt16(start), toByteOffset: rowsMax + 2 * index, as: UInt16.self)
     }
 
     /// Updates the directory for rows that have moved by `shift` positions and `growth` bytes.
-    private mutating func move(_ places: Range<Int>, by shift: Int, bytes growth: Int) {
+    private mutating func move(_ indices: Range<Int>, by shift: Int, bytes growth: Int) {
         bytes.withUnsafeMutableBytes { bytes in
-            for step in 0..<places.count {
-                let place = shift > 0 ? places.upperBound - 1 - step : places.lowerBound + step
-                let start = RowBlock.start(place, in: UnsafeRawBufferPointer(bytes))
-                RowBlock.note(bytes[place], start + growth, at: place + shift, in: bytes)
+            for step in 0..<indices.count {
+                let index = shift > 0 ? indices.upperBound - 1 - step : indices.lowerBound + step
+                let start = RowBlock.start(index, in: UnsafeRawBufferPointer(bytes))
+                RowBlock.note(bytes[index], start + growth, at: index + shift, in: bytes)
             }
         }
     }

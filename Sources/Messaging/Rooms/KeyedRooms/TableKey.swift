@@ -38,8 +38,8 @@ struct TableKey {
         let left = bytes.count - start
         if left >= 8 { return bytes.loadUnaligned(fromByteOffset: start, as: UInt64.self).bigEndian }
         guard left > 0 else { return 0 }
-        let filling = UInt64(8 * (8 - left))
-        guard bytes.count >= 8 else { return bytes.reduce(0) { $0 << 8 | UInt64($1) } << filling }
-        return bytes.loadUnaligned(fromByteOffset: bytes.count - 8, as: UInt64.self).bigEndian << filling
+        let padding = UInt64(8 * (8 - left))
+        guard bytes.count >= 8 else { return bytes.reduce(0) { $0 << 8 | UInt64($1) } << padding }
+        return bytes.loadUnaligned(fromByteOffset: bytes.count - 8, as: UInt64.self).bigEndian << padding
     }
 }

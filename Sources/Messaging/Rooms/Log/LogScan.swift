@@ -45,32 +45,32 @@ package struct LogScan: Sendable {
         maxBytes: Int,
         rejected: Deque<PartitionState.Rejected>
     ) {
-        let marks = room.marks
+        let anchors = room.anchors
         var low = 0
-        var high = marks.count
+        var high = anchors.count
         while high - low > 1 {
             let middle = (low + high) / 2
-            if marks[middle].offset <= from { low = middle } else { high = middle }
+            if anchors[middle].offset <= from { low = middle } else { high = middle }
         }
-        guard !marks.isEmpty else { return nil }
+        guard !anchors.isEmpty else { return nil }
         var legs: Deque<Leg> = []
-        for row in low..<marks.count {
-            let mark = marks[row]
+        for row in low..<anchors.count {
+            let anchor = anchors[row]
             if let last = legs.indices.last {
-                let isSameRun = mark.isMoved && legs[last].index == mark.index && legs[last].ordinal == mark.ordinal
-                if isSameRun || !mark.isMoved && !legs[last].isMoved { continue }
-                legs[last].end = mark.offset
+                let isSameRun = anchor.isMoved && legs[last].index == anchor.index && legs[last].ordinal == anchor.ordinal
+                if isSameRun || !anchor.isMoved && !legs[last].isMoved { continue }
+                legs[last].end = anchor.offset
                 // This is enough for one scan. The caller can start another one.
-                if legs.count == LogScan.mostLegs { break }
+                if legs.count == LogScan.legsMax { break }
             }
             legs.append(
                 Leg(
-                    index: mark.index,
-                    ordinal: mark.ordinal,
-                    offset: mark.offset,
+                    index: anchor.index,
+                    ordinal: anchor.ordinal,
+                    offset: anchor.offset,
                     end: room.next,
-                    clock: mark.timestamp,
-                    isMoved: mark.isMoved
+                    clock: anchor.timestamp,
+                    isMoved: anchor.isMoved
                 )
             )
         }
@@ -90,7 +90,7 @@ package struct LogScan: Sendable {
         self.rejected = rejected.filter { $0.index >= oldest }
     }
 
-    private static let mostLegs = 64
+    private static let legsMax = 64
 
     /// The last entry that is worth reading ahead. After a moved run, the scan may continue anywhere. Runs that were
     /// moved one after the other are close to each other, though, with those of other rooms in between.

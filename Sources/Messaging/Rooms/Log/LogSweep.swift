@@ -37,8 +37,8 @@ package struct LogSweep: Sendable {
     /// Returns nil if no room needs the log. Messages that have expired at `time` are not collected.
     package init?(_ state: PartitionState, at time: Timestamp) {
         guard let first = state.logStarts.first else { return nil }
-        let marks = state.rooms[first.slot].marks
-        guard let start = marks.first(where: { $0.index == first.key }) else { return nil }
+        let anchors = state.rooms[first.slot].anchors
+        guard let start = anchors.first(where: { $0.index == first.key }) else { return nil }
         index = start.index
         // The anchor has the time of the message, which is older than the entry that it was moved to.
         clock = start.isMoved ? state.clock(ofMove: start.index) : start.timestamp
@@ -89,8 +89,8 @@ package struct LogSweep: Sendable {
             count = known
         } else {
             // Messages before the room's first anchor have expired.
-            guard let mark = room.firstInPlace, (mark.index, mark.ordinal) <= (index, ordinal) else { return }
-            count = Count(epoch: room.epoch, offset: mark.offset, bytesBefore: mark.bytesBefore)
+            guard let anchor = room.firstInPlace, (anchor.index, anchor.ordinal) <= (index, ordinal) else { return }
+            count = Count(epoch: room.epoch, offset: anchor.offset, bytesBefore: anchor.bytesBefore)
         }
         let publication = Publication(offset: count.offset, timestamp: clock, body: command.body)
         keep(publication, count.bytesBefore, room)
@@ -109,12 +109,12 @@ package struct LogSweep: Sendable {
         guard let slot = state.roomIndex[name], let last = run.publications.last else { return }
         let room = state.rooms[slot]
         // The run may belong to a room that was deleted, or may have been moved again.
-        guard let mark = room.marks.last(where: { $0.offset <= last.offset }), mark.isMoved, mark.index == index,
-            mark.ordinal == ordinal
+        guard let anchor = room.anchors.last(where: { $0.offset <= last.offset }), anchor.isMoved, anchor.index == index,
+            anchor.ordinal == ordinal
         else { return }
         // An imported run does not know how many bytes came before it.
-        let beforeMark = run.publications.prefix { $0.offset < mark.offset }.reduce(0) { $0 + $1.body.count }
-        var bytesBefore = mark.bytesBefore - UInt64(beforeMark)
+        let beforeAnchor = run.publications.prefix { $0.offset < anchor.offset }.reduce(0) { $0 + $1.body.count }
+        var bytesBefore = anchor.bytesBefore - UInt64(beforeAnchor)
         for publication in run.publications {
             keep(publication, bytesBefore, room)
             bytesBefore += UInt64(publication.body.count)
@@ -149,11 +149,11 @@ package struct LogSweep: Sendable {
         for slot in state.logStarts.slots(upTo: index - 1, limit: .max) {
             let room = state.rooms[slot]
             var rest: MovedRoom.Rest?
-            if let mark = room.firstInPlace, mark.index < index {
+            if let anchor = room.firstInPlace, anchor.index < index {
                 if let count = counts[room.name], count.epoch == room.epoch {
                     rest = MovedRoom.Rest(offset: count.offset, bytesBefore: count.bytesBefore)
                 } else {
-                    rest = MovedRoom.Rest(offset: mark.offset, bytesBefore: mark.bytesBefore)
+                    rest = MovedRoom.Rest(offset: anchor.offset, bytesBefore: anchor.bytesBefore)
                 }
             }
             let list = found[room.name].flatMap { $0.epoch == room.epoch ? $0.runs : nil }

@@ -149,8 +149,8 @@ package struct NamespaceTable: Equatable, Sendable {
         }
         let limits = RoomLimits(
             roomsPerPartition: try reader.readCount(limit: 1 << 30, "rooms per partition"),
-            producersPerRoom: try reader.readCount(limit: ProducerTable.decodedMax, "producers per room"),
-            keysPerRoom: try reader.readCount(limit: ProducerTable.decodedMax, "keys per room"),
+            producersPerRoom: try reader.readCount(limit: ProducerRegistry.decodedMax, "producers per room"),
+            keysPerRoom: try reader.readCount(limit: ProducerRegistry.decodedMax, "keys per room"),
             keyWindow: try reader.readVarint()
         )
         self.init(policies, limits: limits)

@@ -4,7 +4,7 @@
 /// channel `chat:lobby` is the room `lobby`. Other channels then map to rooms that only Redis clients can reach.
 package struct ChannelNames: Equatable, Sendable {
     /// The first byte of the names of rooms outside of the prefix. Other clients cannot use control characters.
-    private static let outsideMark: UInt8 = 2
+    private static let outsideTag: UInt8 = 2
 
     package let prefix: [UInt8]
     /// Empty if there is none.
@@ -22,9 +22,9 @@ package struct ChannelNames: Equatable, Sendable {
         if prefix.isEmpty || RoomName(channel).isHidden { return RoomName(channel) }
         // A user who may use `chat:*` but not `chat` must not reach everybody by appending the broadcast room's name to
         // `chat:`.
-        guard let room = roomWithPrefix(channel), room.bytes[room.bytes.startIndex] > ChannelNames.outsideMark,
+        guard let room = roomWithPrefix(channel), room.bytes[room.bytes.startIndex] > ChannelNames.outsideTag,
             properName(of: channel) == nil
-        else { return RoomName([ChannelNames.outsideMark] + channel) }
+        else { return RoomName([ChannelNames.outsideTag] + channel) }
         return room
     }
 
@@ -38,18 +38,18 @@ package struct ChannelNames: Equatable, Sendable {
     /// Returns the name for logs: that of the room, or of the channel if only Redis clients can reach it.
     package func shownName(of channel: [UInt8]) -> ArraySlice<UInt8> {
         let room = room(of: channel).bytes
-        return room.first == ChannelNames.outsideMark ? channel[...] : room
+        return room.first == ChannelNames.outsideTag ? channel[...] : room
     }
 
     /// The name of a room, without the first byte that marks it as reachable only by Redis clients.
     package static func unmarked(_ room: RoomName) -> ArraySlice<UInt8> {
-        room.isHidden || room.bytes.first == outsideMark ? room.bytes.dropFirst() : room.bytes
+        room.isHidden || room.bytes.first == outsideTag ? room.bytes.dropFirst() : room.bytes
     }
 
     package func channel(of room: RoomName) -> ArraySlice<UInt8> {
         if prefix.isEmpty || room.isHidden { return room.bytes }
         if room == broadcastRoom { return prefix[...] }
-        return room.bytes.first == ChannelNames.outsideMark ? room.bytes.dropFirst() : (start + room.bytes)[...]
+        return room.bytes.first == ChannelNames.outsideTag ? room.bytes.dropFirst() : (start + room.bytes)[...]
     }
 
     /// Returns the channel that the client probably meant, or nil. The broadcast room appears to have two channels:

@@ -14,7 +14,7 @@ package struct Schedule: Sendable {
         /// Distinguishes the message from one that replaces it.
         var serial: UInt64
 
-        var place: SchedulePlace { SchedulePlace(due: message.due, serial: serial) }
+        var position: SchedulePlace { SchedulePlace(due: message.due, serial: serial) }
         fileprivate var weight: Int {
             room.count + message.id.count + message.idempotencyKey.count + message.body.count + Schedule.overhead
         }
@@ -99,7 +99,7 @@ package struct Schedule: Sendable {
     /// Unblocks the room of the first blocked message, unless another message comes before that one.
     mutating func unblockFirst() {
         guard let row = blocked.first.flatMap({ rows[$0.slot] }) else { return }
-        if let other = queue.first.flatMap({ rows[$0.slot] }), other.place < row.place { return }
+        if let other = queue.first.flatMap({ rows[$0.slot] }), other.position < row.position { return }
         unblock(row.room)
     }
 
@@ -121,24 +121,24 @@ package struct Schedule: Sendable {
     }
 
     /// Looks at all messages of the room once, but sorts no more than twice `limit` at a time.
-    func page(of room: RoomName, after place: SchedulePlace, limit: Int) -> SchedulePage {
+    func page(of room: RoomName, after position: SchedulePlace, limit: Int) -> SchedulePage {
         let all = slots[room] ?? [:]
         let limit = min(max(limit, 1), SchedulePage.limitMax)
-        var first: [(place: SchedulePlace, slot: Int)] = []
+        var first: [(position: SchedulePlace, slot: Int)] = []
         var bound = SchedulePlace(due: .max, serial: .max)
         var later = 0
         func trim() {
-            first.sort { $0.place < $1.place }
+            first.sort { $0.position < $1.position }
             first.removeLast(max(0, first.count - limit))
         }
         for slot in all.values {
-            guard let own = rows[slot]?.place, own > place else { continue }
+            guard let own = rows[slot]?.position, own > position else { continue }
             later += 1
             guard own < bound else { continue }
             first.append((own, slot))
             guard first.count == 2 * limit else { continue }
             trim()
-            bound = first[limit - 1].place
+            bound = first[limit - 1].position
         }
         trim()
         var page = SchedulePage(total: UInt64(all.count), messages: [])

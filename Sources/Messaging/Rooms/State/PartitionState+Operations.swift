@@ -14,10 +14,10 @@ extension PartitionState {
         _ operation: RoomOperation,
         _ relay: RelayID,
         _ sequence: UInt64,
-        _ seen: UInt64,
+        _ acknowledgedBelow: UInt64,
         _ effects: inout [Effect]
     ) {
-        applyOnce(in: operation.room, relay, sequence, seen, &effects) { $0.decide(operation) }
+        applyOnce(in: operation.room, relay, sequence, acknowledgedBelow, &effects) { $0.decide(operation) }
     }
 
     private mutating func decide(_ operation: RoomOperation) -> PublishOutcome {
@@ -149,8 +149,8 @@ extension PartitionState {
     /// Makes the taken messages due again, because their releases may never reach the log.
     package mutating func forgetReleases() { schedule.putBack() }
 
-    package func scheduled(in room: RoomName, after place: SchedulePlace, limit: Int) -> SchedulePage {
-        schedule.page(of: room, after: place, limit: limit)
+    package func scheduled(in room: RoomName, after position: SchedulePlace, limit: Int) -> SchedulePage {
+        schedule.page(of: room, after: position, limit: limit)
     }
 }
 

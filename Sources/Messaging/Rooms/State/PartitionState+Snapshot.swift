@@ -56,14 +56,14 @@ extension PartitionState {
             writer.writeVarint(room.next)
             writer.writeVarint(room.bytes)
             writer.writeVarint(room.lastTime)
-            writer.writeVarint(UInt64(room.marks.count))
-            for mark in room.marks {
-                writer.writeVarint(mark.offset)
-                writer.writeVarint(mark.index)
-                writer.writeVarint(UInt64(mark.ordinal))
-                writer.writeVarint(mark.timestamp)
-                writer.writeVarint(mark.bytesBefore)
-                if hasSlots { writer.write(UInt8(mark.isMoved ? 1 : 0)) }
+            writer.writeVarint(UInt64(room.anchors.count))
+            for anchor in room.anchors {
+                writer.writeVarint(anchor.offset)
+                writer.writeVarint(anchor.index)
+                writer.writeVarint(UInt64(anchor.ordinal))
+                writer.writeVarint(anchor.timestamp)
+                writer.writeVarint(anchor.bytesBefore)
+                if hasSlots { writer.write(UInt8(anchor.isMoved ? 1 : 0)) }
             }
             if hasIdentity {
                 room.lineage.encode(into: &writer)
@@ -163,8 +163,8 @@ extension PartitionState {
             room.bytes = try reader.readVarint()
             room.lastTime = try reader.readVarint()
             for _ in 0..<(try reader.readCount(limit: reader.remaining, "anchors")) {
-                room.marks.append(
-                    Mark(
+                room.anchors.append(
+                    Anchor(
                         offset: try reader.readVarint(),
                         index: try reader.readVarint(),
                         ordinal: UInt32(clamping: try reader.readVarint()),
@@ -179,13 +179,13 @@ extension PartitionState {
                 room.creator = UserKey(rawValue: try reader.readVarint())
                 countRooms(of: room.creator, by: 1)
             }
-            room.producers = try ProducerTable(from: &reader, withUsers: hasIdentity)
+            room.producers = try ProducerRegistry(from: &reader, withUsers: hasIdentity)
             for _ in 0..<(try reader.readCount(limit: PartitionState.cursorsPerRoom, "cursors")) {
                 let consumer = try reader.readBytes(limit: ConsumerName.limit, "consumer")
                 let (offset, lastTime) = (try reader.readVarint(), try reader.readVarint())
                 let flags = version == 1 ? 0 : try reader.readByte()
                 room.cursors.append(
-                    CursorTable.Cursor(
+                    RoomCursors.Cursor(
                         consumer: consumer,
                         offset: offset,
                         lastTime: lastTime,
@@ -197,7 +197,7 @@ extension PartitionState {
             }
             let isSound =
                 room.epoch != 0 && room.first <= room.next && room.next < 1 << 40 && room.bytes < 1 << 50
-                && room.marks.allSatisfy { $0.offset < room.next && $0.bytesBefore <= room.bytes }
+                && room.anchors.allSatisfy { $0.offset < room.next && $0.bytesBefore <= room.bytes }
             guard isSound, roomIndex[name] == nil else { throw .malformed("room") }
             roomIndex[name] = slot
             rooms[slot] = room

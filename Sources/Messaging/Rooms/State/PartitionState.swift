@@ -11,15 +11,15 @@ import Primitives
 package struct PartitionState: Sendable {
     /// The maximum number of offsets between two of a room's *anchors*, which record where its messages are in the log.
     /// Retention by time and size drops messages up to an anchor, and reads from the log start at one.
-    package static let markInterval: UInt64 = 64
+    package static let anchorInterval: UInt64 = 64
     /// In a room with retention by time, there are about this many anchors per retention period.
-    static let marksPerRetention: UInt64 = 64
+    static let anchorsPerRetention: UInt64 = 64
     package static let cursorsPerRoom = 10_000
     /// A named cursor is kept for this time after its last use, or for the retention time of its room if that is
     /// longer.
     package static let cursorIdle: UInt64 = 7 * 24 * 3600 * 1000
     /// If a room has the maximum number of cursors, a new one may replace a cursor that was unused for this time.
-    static let cursorSpare: UInt64 = 24 * 3600 * 1000
+    static let cursorReplaceableAfter: UInt64 = 24 * 3600 * 1000
     /// The format of version 0.1.0. Rooms are never deleted, and messages are never moved.
     static let firstFormat: UInt8 = 2
     /// From this format on, rooms can be deleted and messages can be moved.
@@ -187,22 +187,22 @@ package struct PartitionState: Sendable {
             case .publish:
                 let relay = RelayID(rawValue: try reader.read())
                 let sequence = try reader.readVarint()
-                let seen = try reader.readVarint()
+                let acknowledgedBelow = try reader.readVarint()
                 let count = try reader.readCount(limit: reader.remaining, "publish command")
                 let start = reader.position
                 let bytes = try reader.readRaw(count: count)
                 if RoomPart.isEncoded(in: bytes) {
                     let part = try RoomPart(decoding: bytes, of: data[start..<(start + count)])
-                    applyPart(part, index, movedRuns, relay, sequence, seen, &effects)
+                    applyPart(part, index, movedRuns, relay, sequence, acknowledgedBelow, &effects)
                     if !part.publications.isEmpty { movedRuns += 1 }
                     continue
                 }
                 if RoomOperation.isEncoded(in: bytes) {
-                    applyOperation(try RoomOperation(decoding: bytes), relay, sequence, seen, &effects)
+                    applyOperation(try RoomOperation(decoding: bytes), relay, sequence, acknowledgedBelow, &effects)
                     continue
                 }
                 let command = try PublishCommand(decoding: bytes, of: data[start..<(start + count)])
-                applyPublish(index, ordinal, relay, sequence, seen, command, &effects)
+                applyPublish(index, ordinal, relay, sequence, acknowledgedBelow, command, &effects)
                 ordinal += 1
             case .release:
                 applyRelease(try Release(from: &reader, of: data), index, ordinal, &effects)
@@ -239,7 +239,7 @@ package struct PartitionState: Sendable {
                 }
                 adopt(format)
             case .end:
-                try applyEnd(&reader, &effects)
+                try applyDeletion(&reader, &effects)
             case .move:
                 let (upTo, clock, rooms) = try MovedRoom.readMove(&reader, of: data)
                 noteWritten(0, index, isMove: true)
@@ -270,7 +270,7 @@ package struct PartitionState: Sendable {
         in room: RoomName,
         _ relay: RelayID,
         _ sequence: UInt64,
-        _ seen: UInt64,
+        _ acknowledgedBelow: UInt64,
         _ effects: inout [Effect],
         decide: (inout PartitionState) -> PublishOutcome
     ) {
@@ -279,7 +279,7 @@ package struct PartitionState: Sendable {
         switch relays.verdict(relay, sequence) {
         case .fresh:
             outcome = decide(&self)
-            relays.record(relay, sequence, outcome, acknowledgedBelow: seen, now: now)
+            relays.record(relay, sequence, outcome, acknowledgedBelow: acknowledgedBelow, now: now)
         case .repeated(let first?): outcome = first
         case .repeated(nil), .outOfOrder: return
         }
@@ -291,7 +291,7 @@ package struct PartitionState: Sendable {
         _ ordinal: UInt32,
         _ relay: RelayID,
         _ sequence: UInt64,
-        _ seen: UInt64,
+        _ acknowledgedBelow: UInt64,
         _ command: PublishCommand,
         _ effects: inout [Effect]
     ) {
@@ -340,7 +340,7 @@ package struct PartitionState: Sendable {
             outcome = refusalOfRoom(by: command.author) ?? .limitReached
         }
         if publication == nil { rejected.append(Rejected(index: index, ordinal: ordinal)) }
-        relays.record(relay, sequence, outcome, acknowledgedBelow: seen, now: now)
+        relays.record(relay, sequence, outcome, acknowledgedBelow: acknowledgedBelow, now: now)
         effects.append(
             .published(
                 relay: relay,
@@ -399,7 +399,7 @@ package struct PartitionState: Sendable {
     ) -> Publication {
         tailOrder.append(Int32(slot))
         tailBytes += command.body.count + PartitionState.tailRowBytes
-        let before = rooms[slot].marks.first
+        let before = rooms[slot].anchors.first
         let retained = rooms[slot].retainedBytes
         let publication = rooms[slot].append(
             command,
@@ -411,7 +411,7 @@ package struct PartitionState: Sendable {
         )
         let added = command.body.count + command.room.count + 48
         noteRetained(slot, before: retained, added: added)
-        if rooms[slot].marks.first != before { noteLogStart(slot) }
+        if rooms[slot].anchors.first != before { noteLogStart(slot) }
         if rooms[slot].isEmpty { vacancies.set(slot, to: now) } else { vacancies.remove(slot) }
         var due = Timestamp.max
         let retention = rooms[slot].policy.retentionMilliseconds
@@ -419,7 +419,7 @@ package struct PartitionState: Sendable {
         // Once a consumer's backlog reaches its limit, its oldest messages are subject to retention again.
         if rooms[slot].isHeld { due = min(due, rooms[slot].nextTrim) }
         if !command.idempotencyKey.isEmpty { due = min(due, now.later(by: limits.keyWindow)) }
-        if command.producer != nil { due = min(due, now.later(by: ProducerTable.producerIdle)) }
+        if command.producer != nil { due = min(due, now.later(by: ProducerRegistry.producerIdle)) }
         // Keep an earlier due time: `expire` then finds out what is due next.
         if due < expiries.key(of: slot) ?? .max { expiries.set(slot, to: due) }
         return publication
@@ -460,13 +460,13 @@ package struct PartitionState: Sendable {
     /// Removes everything in one room that has expired.
     mutating func expire(_ slot: Int) {
         roomVisits += 1
-        let before = rooms[slot].marks.first
+        let before = rooms[slot].anchors.first
         let retained = rooms[slot].retainedBytes
         rooms[slot].cursors.releaseHolds(unusedSince: now - min(now, PartitionState.cursorIdle))
         rooms[slot].trim(now: now)
         noteRetained(slot, before: retained)
         if !rooms[slot].producers.isEmpty { rooms[slot].producers.expire(now: now, limits: limits) }
-        if rooms[slot].marks.first != before { noteLogStart(slot) }
+        if rooms[slot].anchors.first != before { noteLogStart(slot) }
         if rooms[slot].isEmpty, vacancies.key(of: slot) == nil { vacancies.set(slot, to: now) }
         let next = rooms[slot].nextExpiry(limits)
         if next < .max { expiries.set(slot, to: max(next, now + 1)) } else { expiries.remove(slot) }
@@ -551,9 +551,9 @@ package struct PartitionState: Sendable {
         } else if rooms[slot].lastTime < horizon {
             head.first = head.next
         } else {
-            for mark in rooms[slot].marks {
-                guard mark.timestamp < horizon else { break }
-                head.first = max(head.first, mark.offset)
+            for anchor in rooms[slot].anchors {
+                guard anchor.timestamp < horizon else { break }
+                head.first = max(head.first, anchor.offset)
             }
         }
         return head
@@ -609,7 +609,7 @@ package struct PartitionState: Sendable {
 
     /// PLANTED BUG, with which the simulator proves that it finds bugs. Not called anywhere else.
     package mutating func forgetProducers() {
-        for slot in roomIndex.values { rooms[slot].producers = ProducerTable() }
+        for slot in roomIndex.values { rooms[slot].producers = ProducerRegistry() }
     }
 
     /// A hash of the whole state. Replicas with the same applied index must agree (check j of the history checker).

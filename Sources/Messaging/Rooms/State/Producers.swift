@@ -90,7 +90,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
 ///
 /// Producers and keys belong to users. Those of the unknown user, which include all from before feature level 4, apply
 /// to every user. Backends and clients are limited separately, so that clients cannot crowd out a backend's entries.
-struct ProducerTable: Sendable {
+struct ProducerRegistry: Sendable {
     /// Number of publishes per producer whose offsets are remembered (Kafka's NUM_BATCHES_TO_RETAIN is 5).
     static let ringSize = 8
     /// The upper bound for the configurable limits. Snapshots with more elements are rejected.
@@ -108,7 +108,7 @@ struct ProducerTable: Sendable {
             if stamp.epoch != epoch { ring.removeAll() }
             (epoch, lastSequence, lastTime) = (stamp.epoch, stamp.sequence, now)
             ring.append(offset)
-            if ring.count > ProducerTable.ringSize { ring.removeFirst() }
+            if ring.count > ProducerRegistry.ringSize { ring.removeFirst() }
         }
     }
 
@@ -212,11 +212,11 @@ struct ProducerTable: Sendable {
     }
 
     private mutating func expireKeys(now: Timestamp, _ limits: RoomLimits) {
-        func isOldestOver(_ queue: Deque<Key>) -> Bool {
+        func hasOldestExpired(_ queue: Deque<Key>) -> Bool {
             queue.first.map { queue.count > limits.keysPerRoom || now > $0.time + limits.keyWindow } ?? false
         }
-        while isOldestOver(backendKeys) { keys[backendKeys.removeFirst().name] = nil }
-        while isOldestOver(otherKeys) { keys[otherKeys.removeFirst().name] = nil }
+        while hasOldestExpired(backendKeys) { keys[backendKeys.removeFirst().name] = nil }
+        while hasOldestExpired(otherKeys) { keys[otherKeys.removeFirst().name] = nil }
     }
 
     /// Removes producers and keys that have expired at the log's time `now`.
@@ -230,12 +230,12 @@ struct ProducerTable: Sendable {
     /// When `expire` will next remove something, or `.max` for never.
     func nextExpiry(_ limits: RoomLimits) -> Timestamp {
         var due = min(backendKeys.first?.time ?? .max, otherKeys.first?.time ?? .max).later(by: limits.keyWindow)
-        for id in order { due = min(due, (producers[id]?.lastTime ?? 0).later(by: ProducerTable.producerIdle)) }
+        for id in order { due = min(due, (producers[id]?.lastTime ?? 0).later(by: ProducerRegistry.producerIdle)) }
         return due
     }
 
     /// Whether `expire` would remove everything.
-    func isOver(at time: Timestamp, _ limits: RoomLimits) -> Bool {
+    func hasExpired(at time: Timestamp, _ limits: RoomLimits) -> Bool {
         for case let newest? in [backendKeys.last, otherKeys.last] where newest.time.later(by: limits.keyWindow) > time
         {
             return false
@@ -245,7 +245,7 @@ struct ProducerTable: Sendable {
 
     private func isIdle(_ id: Name, _ now: Timestamp) -> Bool {
         guard let known = producers[id] else { return true }
-        return now > known.lastTime + ProducerTable.producerIdle
+        return now > known.lastTime + ProducerRegistry.producerIdle
     }
 
     func encode(into writer: inout ByteWriter, withUsers: Bool) {
@@ -279,19 +279,19 @@ struct ProducerTable: Sendable {
             let user = withUsers ? UserKey(rawValue: try reader.readVarint()) : .unknown
             return Name(user: user, bytes: try reader.readBytes(limit: 255, field)[...])
         }
-        for _ in 0..<(try reader.readCount(limit: ProducerTable.decodedMax, "producers")) {
+        for _ in 0..<(try reader.readCount(limit: ProducerRegistry.decodedMax, "producers")) {
             let id = try name("producer id")
             let epoch = try reader.readVarint()
             let sequence = try reader.readVarint()
             let time = try reader.readVarint()
             var ring: Deque<UInt64> = []
-            for _ in 0..<(try reader.readCount(limit: ProducerTable.ringSize, "producer ring")) {
+            for _ in 0..<(try reader.readCount(limit: ProducerRegistry.ringSize, "producer ring")) {
                 ring.append(try reader.readVarint())
             }
             order.append(id)
             producers[id] = Producer(epoch: epoch, lastSequence: sequence, ring: ring, lastTime: time)
         }
-        for _ in 0..<(try reader.readCount(limit: 2 * ProducerTable.decodedMax, "idempotency keys")) {
+        for _ in 0..<(try reader.readCount(limit: 2 * ProducerRegistry.decodedMax, "idempotency keys")) {
             let key = Key(name: try name("idempotency key"), time: try reader.readVarint())
             add(key, offset: try reader.readVarint())
         }

@@ -3,7 +3,7 @@ import Primitives
 
 extension PartitionState {
     /// The position in the log at which a run of a room's messages begins.
-    struct Mark: Equatable, Sendable {
+    struct Anchor: Equatable, Sendable {
         /// The first offset of the run.
         var offset: UInt64
         /// The log entry with the first message of the run, and the position of that message among the entry's
@@ -29,9 +29,9 @@ extension PartitionState {
         var bytes: UInt64 = 0
         var lastTime: Timestamp = 0
         /// Sorted by offset. Moved runs come first.
-        var marks: Deque<Mark> = []
-        var producers = ProducerTable()
-        var cursors = CursorTable()
+        var anchors: Deque<Anchor> = []
+        var producers = ProducerRegistry()
+        var cursors = RoomCursors()
         var lineage = EpochLineage()
         /// The user whose limit the room counts against, if there was a limit.
         var creator = UserKey.unknown
@@ -56,26 +56,26 @@ extension PartitionState {
 
         /// The first log entry that the room needs, or nil.
         var logStart: LogIndex? {
-            guard let first = marks.first, first.isMoved else { return marks.first?.index }
-            return marks.reduce(first.index) { min($0, $1.index) }
+            guard let first = anchors.first, first.isMoved else { return anchors.first?.index }
+            return anchors.reduce(first.index) { min($0, $1.index) }
         }
 
         /// The anchor of the first run that was not moved.
-        var firstInPlace: Mark? {
+        var firstInPlace: Anchor? {
             var low = 0
-            var high = marks.count
+            var high = anchors.count
             while low < high {
                 let middle = (low + high) / 2
-                if marks[middle].isMoved { low = middle + 1 } else { high = middle }
+                if anchors[middle].isMoved { low = middle + 1 } else { high = middle }
             }
-            return low < marks.count ? marks[low] : nil
+            return low < anchors.count ? anchors[low] : nil
         }
 
         /// Approximate size of the retained messages in the log.
-        var retainedBytes: Int { marks.first.map(size(from:)) ?? 0 }
+        var retainedBytes: Int { anchors.first.map(size(from:)) ?? 0 }
 
-        private func size(from mark: Mark) -> Int {
-            Int(bytes - mark.bytesBefore) + Int(next - mark.offset) * (name.count + 48)
+        private func size(from anchor: Anchor) -> Int {
+            Int(bytes - anchor.bytesBefore) + Int(next - anchor.offset) * (name.count + 48)
         }
 
         /// Messages with an earlier timestamp have expired at `time`.
@@ -93,7 +93,7 @@ extension PartitionState {
         /// When retention by time next removes messages, or `.max` for never.
         var nextTrim: Timestamp {
             guard policy.retentionMilliseconds > 0, first < firstHeld else { return .max }
-            let oldest = marks.count > 1 ? min(marks[1].timestamp, lastTime) : lastTime
+            let oldest = anchors.count > 1 ? min(anchors[1].timestamp, lastTime) : lastTime
             return oldest.later(by: policy.retentionMilliseconds)
         }
 
@@ -108,9 +108,9 @@ extension PartitionState {
             isTimed: Bool
         ) -> Publication {
             let offset = next
-            if beginsRun(offset, now, after: marks.last, isTimed: isTimed) || marks.last?.isMoved == true {
-                marks.append(
-                    Mark(offset: offset, index: index, ordinal: ordinal, timestamp: now, bytesBefore: bytes)
+            if beginsRun(offset, now, after: anchors.last, isTimed: isTimed) || anchors.last?.isMoved == true {
+                anchors.append(
+                    Anchor(offset: offset, index: index, ordinal: ordinal, timestamp: now, bytesBefore: bytes)
                 )
             }
             let publication = Publication(offset: offset, timestamp: now, body: command.body)
@@ -135,7 +135,7 @@ extension PartitionState {
         /// Appends messages that already have offsets and timestamps, and are stored in the log like a moved run.
         mutating func append(run publications: [Publication], index: LogIndex, ordinal: UInt32) {
             let run = MovedRoom.Run(bytesBefore: bytes, publications: publications)
-            marks.append(contentsOf: runMarks(of: run, index: index, ordinal: ordinal))
+            anchors.append(contentsOf: runAnchors(of: run, index: index, ordinal: ordinal))
             for publication in publications {
                 bytes += UInt64(publication.body.count)
                 lastTime = max(lastTime, publication.timestamp)
@@ -145,17 +145,17 @@ extension PartitionState {
 
         /// Drops all messages. The next one has this offset.
         mutating func skip(to offset: UInt64) {
-            marks.removeAll()
+            anchors.removeAll()
             (first, next) = (offset, offset)
         }
 
-        private func runMarks(of run: MovedRoom.Run, index: LogIndex, ordinal: UInt32) -> [Mark] {
-            var rows: [Mark] = []
+        private func runAnchors(of run: MovedRoom.Run, index: LogIndex, ordinal: UInt32) -> [Anchor] {
+            var rows: [Anchor] = []
             var before = run.bytesBefore
             for publication in run.publications {
                 if beginsRun(publication.offset, publication.timestamp, after: rows.last, isTimed: true) {
                     rows.append(
-                        Mark(
+                        Anchor(
                             offset: publication.offset,
                             index: index,
                             ordinal: ordinal,
@@ -170,11 +170,11 @@ extension PartitionState {
             return rows
         }
 
-        private func beginsRun(_ offset: UInt64, _ time: Timestamp, after mark: Mark?, isTimed: Bool) -> Bool {
-            guard let mark else { return true }
-            if offset >= mark.offset + PartitionState.markInterval { return true }
-            guard isTimed, policy.retentionMilliseconds > 0, time > mark.timestamp else { return false }
-            return time - mark.timestamp >= policy.retentionMilliseconds / PartitionState.marksPerRetention
+        private func beginsRun(_ offset: UInt64, _ time: Timestamp, after anchor: Anchor?, isTimed: Bool) -> Bool {
+            guard let anchor else { return true }
+            if offset >= anchor.offset + PartitionState.anchorInterval { return true }
+            guard isTimed, policy.retentionMilliseconds > 0, time > anchor.timestamp else { return false }
+            return time - anchor.timestamp >= policy.retentionMilliseconds / PartitionState.anchorsPerRetention
         }
 
         /// Applies retention, except to messages that a cursor holds.
@@ -183,7 +183,7 @@ extension PartitionState {
             let floor = retained > first && isHeld ? min(retained, firstHeld) : retained
             guard floor > first else { return }
             first = floor
-            dropMarks()
+            dropAnchors()
         }
 
         /// The first offset that the policy retains. This is exact for a limit by count, while limits by time and size
@@ -199,15 +199,15 @@ extension PartitionState {
         }
 
         /// Returns the last of the consecutive runs after the first one for which `isPassed` is true.
-        private func lastLaterRun(where isPassed: (Mark) -> Bool) -> Mark? {
-            guard marks.count > 1, isPassed(marks[1]) else { return nil }
-            var (low, high) = (1, marks.count)
+        private func lastLaterRun(where isPassed: (Anchor) -> Bool) -> Anchor? {
+            guard anchors.count > 1, isPassed(anchors[1]) else { return nil }
+            var (low, high) = (1, anchors.count)
             while high - low > 1 {
                 // Only a held room has enough runs beyond its retention to make a binary search worthwhile.
                 let probe = isHeld ? (low + high) / 2 : low + 1
-                if isPassed(marks[probe]) { low = probe } else { high = probe }
+                if isPassed(anchors[probe]) { low = probe } else { high = probe }
             }
-            return marks[low]
+            return anchors[low]
         }
 
         /// Whether a cursor may keep messages beyond retention. Only its own consumer reads those.
@@ -223,7 +223,7 @@ extension PartitionState {
 
         func backlog(after cursor: UInt64, at now: Timestamp) -> ConsumerBacklog {
             let start = max(cursor + 1, first)
-            guard start < next, let run = lastLaterRun(where: { $0.offset <= start }) ?? marks.first else {
+            guard start < next, let run = lastLaterRun(where: { $0.offset <= start }) ?? anchors.first else {
                 return ConsumerBacklog()
             }
             return ConsumerBacklog(
@@ -233,9 +233,9 @@ extension PartitionState {
             )
         }
 
-        private mutating func dropMarks() {
-            while marks.count > 1, marks[1].offset <= first { marks.removeFirst() }
-            if first == next { marks.removeAll() }
+        private mutating func dropAnchors() {
+            while anchors.count > 1, anchors[1].offset <= first { anchors.removeFirst() }
+            if first == next { anchors.removeAll() }
         }
 
         /// Replaces everything that the room had below entry `upTo` by the runs in entry `index`. Their positions there
@@ -251,19 +251,19 @@ extension PartitionState {
                 moved.runs.allSatisfy({ $0.publications.last!.offset < next && $0.bytesBefore <= bytes }),
                 moved.rest.map({ $0.bytesBefore <= bytes }) ?? true
             else { return assertionFailure("a move contains messages that the room never had") }
-            var rows = marks.filter { $0.index >= upTo }
+            var rows = anchors.filter { $0.index >= upTo }
             for (number, run) in moved.runs.enumerated() {
-                rows += runMarks(of: run, index: index, ordinal: ordinal + UInt32(number))
+                rows += runAnchors(of: run, index: index, ordinal: ordinal + UInt32(number))
             }
             if let rest = moved.rest, rest.offset < next, !rows.contains(where: { $0.offset == rest.offset }) {
                 rows.append(
-                    Mark(offset: rest.offset, index: upTo, ordinal: 0, timestamp: clock, bytesBefore: rest.bytesBefore)
+                    Anchor(offset: rest.offset, index: upTo, ordinal: 0, timestamp: clock, bytesBefore: rest.bytesBefore)
                 )
             }
-            marks = Deque(rows.sorted { $0.offset < $1.offset })
+            anchors = Deque(rows.sorted { $0.offset < $1.offset })
             // Messages that were not moved have expired.
-            first = max(first, marks.first?.offset ?? next)
-            dropMarks()
+            first = max(first, anchors.first?.offset ?? next)
+            dropAnchors()
         }
     }
 }

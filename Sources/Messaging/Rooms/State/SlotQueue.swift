@@ -15,7 +15,7 @@ struct SlotQueue: Sendable {
 
     private var heap: [Row] = []
     /// By slot: its position in the heap, or -1.
-    private var places: [Int32] = []
+    private var positions: [Int32] = []
 
     var count: Int { heap.count }
 
@@ -23,76 +23,76 @@ struct SlotQueue: Sendable {
     var first: (slot: Int, key: UInt64)? { heap.first.map { (Int($0.slot), $0.key) } }
 
     func key(of slot: Int) -> UInt64? {
-        guard slot < places.count, places[slot] >= 0 else { return nil }
-        return heap[Int(places[slot])].key
+        guard slot < positions.count, positions[slot] >= 0 else { return nil }
+        return heap[Int(positions[slot])].key
     }
 
     /// - Parameter rank: ignored if the slot is already in the queue.
     mutating func set(_ slot: Int, to key: UInt64, rank: UInt32 = 0) {
-        while places.count <= slot { places.append(-1) }
-        if places[slot] < 0 {
-            places[slot] = Int32(heap.count)
+        while positions.count <= slot { positions.append(-1) }
+        if positions[slot] < 0 {
+            positions[slot] = Int32(heap.count)
             heap.append(Row(key: key, slot: Int32(slot), rank: rank))
-            rise(heap.count - 1)
+            siftUp(heap.count - 1)
         } else {
-            let place = Int(places[slot])
-            let before = heap[place].key
-            heap[place].key = key
-            if key < before { rise(place) } else { sink(place) }
+            let position = Int(positions[slot])
+            let before = heap[position].key
+            heap[position].key = key
+            if key < before { siftUp(position) } else { siftDown(position) }
         }
     }
 
     mutating func remove(_ slot: Int) {
-        guard slot < places.count, places[slot] >= 0 else { return }
-        let place = Int(places[slot])
-        places[slot] = -1
+        guard slot < positions.count, positions[slot] >= 0 else { return }
+        let position = Int(positions[slot])
+        positions[slot] = -1
         let last = heap.removeLast()
-        guard place < heap.count else { return }
-        heap[place] = last
-        places[Int(last.slot)] = Int32(place)
-        rise(place)
-        sink(Int(places[Int(last.slot)]))
+        guard position < heap.count else { return }
+        heap[position] = last
+        positions[Int(last.slot)] = Int32(position)
+        siftUp(position)
+        siftDown(Int(positions[Int(last.slot)]))
     }
 
     /// Up to `limit` slots whose keys are at most `key`. Does not visit all others.
     func slots(upTo key: UInt64, limit: Int) -> [Int] {
         var found: [Int] = []
-        var places = [0]
-        while let place = places.popLast(), found.count < limit {
-            guard place < heap.count, heap[place].key <= key else { continue }
-            found.append(Int(heap[place].slot))
-            places.append(2 * place + 2)
-            places.append(2 * place + 1)
+        var positions = [0]
+        while let position = positions.popLast(), found.count < limit {
+            guard position < heap.count, heap[position].key <= key else { continue }
+            found.append(Int(heap[position].slot))
+            positions.append(2 * position + 2)
+            positions.append(2 * position + 1)
         }
         return found
     }
 
-    private mutating func rise(_ start: Int) {
-        var place = start
-        while place > 0 {
-            let parent = (place - 1) / 2
-            guard heap[place].precedes(heap[parent]) else { return }
-            exchange(place, parent)
-            place = parent
+    private mutating func siftUp(_ start: Int) {
+        var position = start
+        while position > 0 {
+            let parent = (position - 1) / 2
+            guard heap[position].precedes(heap[parent]) else { return }
+            swapRows(position, parent)
+            position = parent
         }
     }
 
-    private mutating func sink(_ start: Int) {
-        var place = start
+    private mutating func siftDown(_ start: Int) {
+        var position = start
         while true {
-            var least = place
-            let child = 2 * place + 1
+            var least = position
+            let child = 2 * position + 1
             if child < heap.count, heap[child].precedes(heap[least]) { least = child }
             if child + 1 < heap.count, heap[child + 1].precedes(heap[least]) { least = child + 1 }
-            guard least != place else { return }
-            exchange(place, least)
-            place = least
+            guard least != position else { return }
+            swapRows(position, least)
+            position = least
         }
     }
 
-    private mutating func exchange(_ a: Int, _ b: Int) {
+    private mutating func swapRows(_ a: Int, _ b: Int) {
         heap.swapAt(a, b)
-        places[Int(heap[a].slot)] = Int32(a)
-        places[Int(heap[b].slot)] = Int32(b)
+        positions[Int(heap[a].slot)] = Int32(a)
+        positions[Int(heap[b].slot)] = Int32(b)
     }
 }

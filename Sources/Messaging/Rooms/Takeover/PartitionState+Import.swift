@@ -13,27 +13,27 @@ extension PartitionState {
         _ ordinal: UInt32,
         _ relay: RelayID,
         _ sequence: UInt64,
-        _ seen: UInt64,
+        _ acknowledgedBelow: UInt64,
         _ effects: inout [Effect]
     ) {
-        applyOnce(in: part.room, relay, sequence, seen, &effects) { $0.decide(part, index: index, ordinal: ordinal) }
+        applyOnce(in: part.room, relay, sequence, acknowledgedBelow, &effects) { $0.decide(part, index: index, ordinal: ordinal) }
     }
 
     private mutating func decide(_ part: RoomPart, index: LogIndex, ordinal: UInt32) -> PublishOutcome {
         let isNew = !contains(part.room)
         guard let slot = room(part.room) else { return .limitReached }
-        let isServed = rooms[slot].marks.last?.isMoved == false
+        let isServed = rooms[slot].anchors.last?.isMoved == false
         if !isServed, isNew || part.epoch >= rooms[slot].epoch { take(part, slot, index: index, ordinal: ordinal) }
         return .appended(Position(epoch: rooms[slot].epoch, offset: rooms[slot].next - 1))
     }
 
     private mutating func take(_ part: RoomPart, _ slot: Int, index: LogIndex, ordinal: UInt32) {
         let retained = rooms[slot].retainedBytes
-        let start = rooms[slot].marks.first
+        let start = rooms[slot].anchors.first
         if part.epoch != rooms[slot].epoch {
             rooms[slot].epoch = part.epoch
-            rooms[slot].producers = ProducerTable()
-            rooms[slot].cursors = CursorTable()
+            rooms[slot].producers = ProducerRegistry()
+            rooms[slot].cursors = RoomCursors()
             rooms[slot].lineage = EpochLineage()
             rooms[slot].skip(to: part.first)
         } else if part.publications.isEmpty, part.first > rooms[slot].next {
@@ -48,7 +48,7 @@ extension PartitionState {
             rooms[slot].lineage = part.lineage
         }
         for cursor in part.cursors {
-            let row = CursorTable.Cursor(
+            let row = RoomCursors.Cursor(
                 consumer: cursor.consumer,
                 offset: cursor.offset,
                 lastTime: now,
@@ -68,7 +68,7 @@ extension PartitionState {
             )
         }
         noteRetained(slot, before: retained)
-        if rooms[slot].marks.first != start { noteLogStart(slot) }
+        if rooms[slot].anchors.first != start { noteLogStart(slot) }
         // An empty room may have subscribers, which are about to register here.
         vacancies.remove(slot)
         expire(slot)

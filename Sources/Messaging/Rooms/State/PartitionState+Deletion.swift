@@ -60,8 +60,8 @@ extension PartitionState {
         guard isExpiryDue(at: time) else { return [] }
         return expiries.slots(upTo: time, limit: limit).compactMap { slot in
             let room = rooms[slot]
-            let isOver = room.lastTime < room.horizon(at: time) && room.producers.isOver(at: time, limits)
-            return isOver && !room.hasTable ? room.name : nil
+            let hasExpired = room.lastTime < room.horizon(at: time) && room.producers.hasExpired(at: time, limits)
+            return hasExpired && !room.hasTable ? room.name : nil
         }
     }
 
@@ -81,7 +81,7 @@ extension PartitionState {
 
     package func contains(_ room: RoomName) -> Bool { roomIndex[room] != nil }
 
-    mutating func applyEnd(_ reader: inout ByteReader, _ effects: inout [Effect]) throws(DecodeError) {
+    mutating func applyDeletion(_ reader: inout ByteReader, _ effects: inout [Effect]) throws(DecodeError) {
         func names() throws(DecodeError) -> [RoomName] {
             var list: [RoomName] = []
             for _ in 0..<(try reader.readCount(limit: reader.remaining, "rooms")) {

@@ -1,7 +1,7 @@
 import Primitives
 
 /// The named cursors of one room, in order of first use.
-struct CursorTable: Sendable {
+struct RoomCursors: Sendable {
     struct Cursor: Sendable {
         var consumer: [UInt8]
         var offset: UInt64
@@ -21,11 +21,11 @@ struct CursorTable: Sendable {
     }
 
     /// Up to this many cursors are searched linearly, without an index.
-    private static let short = 16
+    private static let searchMax = 16
 
     private(set) var rows: [Cursor] = []
     /// Row numbers by consumer. Empty while there are few cursors.
-    private var places: [[UInt8]: Int] = [:]
+    private var indices: [[UInt8]: Int] = [:]
     /// The numbers of the rows with a backlog limit.
     private var holding: [Int] = []
 
@@ -34,7 +34,7 @@ struct CursorTable: Sendable {
     /// The cursors that keep messages beyond the room's retention.
     var holders: some Sequence<Cursor> { holding.lazy.map { [rows] in rows[$0] } }
 
-    subscript(consumer: [UInt8]) -> Cursor? { (place(of: consumer) ?? unowned(consumer)).map { rows[$0] } }
+    subscript(consumer: [UInt8]) -> Cursor? { (index(of: consumer) ?? unowned(consumer)).map { rows[$0] } }
 
     /// The cursor that has been unused for the longest time.
     var idlest: Cursor? { rows.min { $0.lastTime < $1.lastTime } }
@@ -52,15 +52,15 @@ struct CursorTable: Sendable {
         return rows.count < limit ? .free : replace(idlest)
     }
 
-    private func place(of consumer: [UInt8]) -> Int? {
-        places.isEmpty ? rows.firstIndex { $0.consumer == consumer } : places[consumer]
+    private func index(of consumer: [UInt8]) -> Int? {
+        indices.isEmpty ? rows.firstIndex { $0.consumer == consumer } : indices[consumer]
     }
 
     /// The index of a cursor with the consumer's name that was stored without a user.
     private func unowned(_ consumer: [UInt8]) -> Int? {
         let name = ConsumerName.withoutUser(consumer)
-        guard name.count < consumer.count, let place = place(of: name), rows[place].isUnowned else { return nil }
-        return place
+        guard name.count < consumer.count, let index = index(of: name), rows[index].isUnowned else { return nil }
+        return index
     }
 
     /// Updates a cursor, which only moves forward within an epoch. Returns whether it has moved, or nil if it does not
@@ -69,53 +69,53 @@ struct CursorTable: Sendable {
     /// - Parameter restarts: whether a cursor moves back when its room has begun a new epoch.
     mutating func use(_ update: CursorUpdate, at now: Timestamp, restarts: Bool) -> Bool? {
         let (consumer, offset) = (update.consumer, update.position.offset)
-        guard let place = place(of: consumer) ?? unowned(consumer) else { return nil }
-        rows[place].lastTime = now
-        rows[place].details.failures = max(rows[place].details.failures, update.details.failures)
-        setBacklogLimit(update.details.backlogLimit, at: place)
-        if rows[place].isUnowned {
-            if !places.isEmpty {
-                places[rows[place].consumer] = nil
-                places[consumer] = place
+        guard let index = index(of: consumer) ?? unowned(consumer) else { return nil }
+        rows[index].lastTime = now
+        rows[index].details.failures = max(rows[index].details.failures, update.details.failures)
+        setBacklogLimit(update.details.backlogLimit, at: index)
+        if rows[index].isUnowned {
+            if !indices.isEmpty {
+                indices[rows[index].consumer] = nil
+                indices[consumer] = index
             }
-            rows[place].isUnowned = false
-            rows[place].consumer = consumer
+            rows[index].isUnowned = false
+            rows[index].consumer = consumer
         }
-        guard offset > rows[place].offset || (restarts && rows[place].isOfFormerEpoch) else { return false }
-        rows[place].offset = offset
-        rows[place].isOfFormerEpoch = false
+        guard offset > rows[index].offset || (restarts && rows[index].isOfFormerEpoch) else { return false }
+        rows[index].offset = offset
+        rows[index].isOfFormerEpoch = false
         return true
     }
 
-    private mutating func setBacklogLimit(_ limit: UInt64, at place: Int) {
-        guard rows[place].details.backlogLimit != limit else { return }
-        rows[place].details.backlogLimit = limit
-        holding.removeAll { $0 == place }
-        if limit > 0 { holding.append(place) }
+    private mutating func setBacklogLimit(_ limit: UInt64, at index: Int) {
+        guard rows[index].details.backlogLimit != limit else { return }
+        rows[index].details.backlogLimit = limit
+        holding.removeAll { $0 == index }
+        if limit > 0 { holding.append(index) }
     }
 
     /// Cursors that were not used since `time` no longer keep messages.
     mutating func releaseHolds(unusedSince time: Timestamp) {
-        for place in holding where rows[place].lastTime < time { setBacklogLimit(0, at: place) }
+        for index in holding where rows[index].lastTime < time { setBacklogLimit(0, at: index) }
     }
 
     mutating func append(_ cursor: Cursor) {
         if cursor.details.backlogLimit > 0 { holding.append(rows.count) }
         rows.append(cursor)
-        if !places.isEmpty {
-            places[cursor.consumer] = rows.count - 1
-        } else if rows.count > CursorTable.short {
-            index()
+        if !indices.isEmpty {
+            indices[cursor.consumer] = rows.count - 1
+        } else if rows.count > RoomCursors.searchMax {
+            rebuildIndex()
         }
     }
 
     /// Imports a cursor from another system, unless the one with the same name is further ahead, or the limit is
     /// reached.
     mutating func adopt(_ cursor: Cursor, limit: Int) {
-        if let place = place(of: cursor.consumer) {
-            guard cursor.offset >= rows[place].offset || rows[place].isOfFormerEpoch else { return }
-            setBacklogLimit(cursor.details.backlogLimit, at: place)
-            rows[place] = cursor
+        if let index = index(of: cursor.consumer) {
+            guard cursor.offset >= rows[index].offset || rows[index].isOfFormerEpoch else { return }
+            setBacklogLimit(cursor.details.backlogLimit, at: index)
+            rows[index] = cursor
         } else if rows.count < limit {
             append(cursor)
         }
@@ -125,12 +125,12 @@ struct CursorTable: Sendable {
     mutating func removeUnused(since time: Timestamp) {
         guard rows.contains(where: { $0.lastTime < time }) else { return }
         rows.removeAll { $0.lastTime < time }
-        index()
+        rebuildIndex()
     }
 
     mutating func remove(_ consumer: [UInt8]) {
         rows.removeAll { $0.consumer == consumer }
-        index()
+        rebuildIndex()
     }
 
     mutating func beginEpoch() {
@@ -143,10 +143,10 @@ struct CursorTable: Sendable {
         for row in rows.indices { rows[row].isUnowned = true }
     }
 
-    private mutating func index() {
+    private mutating func rebuildIndex() {
         holding = rows.indices.filter { rows[$0].details.backlogLimit > 0 }
-        places = [:]
-        guard rows.count > CursorTable.short else { return }
-        for (place, row) in rows.enumerated() { places[row.consumer] = place }
+        indices = [:]
+        guard rows.count > RoomCursors.searchMax else { return }
+        for (index, row) in rows.enumerated() { indices[row.consumer] = index }
     }
 }

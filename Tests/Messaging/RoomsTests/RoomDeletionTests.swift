@@ -21,7 +21,7 @@ private func newPartition(
     return partition
 }
 
-@Suite("Room deletion") struct RoomEndingTests {
+@Suite("Room deletion") struct RoomDeletionTests {
     @Test("a room is deleted once its messages have expired; a returning client finds a new epoch")
     func deletion() throws {
         var partition = try newPartition()
@@ -107,7 +107,7 @@ private func newPartition(
         #expect(partition.state.refusesCursor(in: name))
         try note(50_000..<50_001)
         #expect(partition.state.cursor(consumer(50_000), in: name) == nil)
-        partition.now += PartitionState.cursorSpare
+        partition.now += PartitionState.cursorReplaceableAfter
         try partition.entry { $0.housekeeping() }
         #expect(!partition.state.refusesCursor(in: name))
         try note(50_000..<50_001)
