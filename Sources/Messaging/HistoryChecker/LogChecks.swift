@@ -6,7 +6,9 @@ extension RoomCheck {
     func checkValues() {
         for log in logs {
             for entry in log.entries {
-                observe(position(log.epoch, entry.offset), entry.message, nil) { "replica \(log.replica)" }
+                observe(position(log.epoch, entry.offset), message: entry.message, record: nil) {
+                    "replica \(log.replica)"
+                }
             }
         }
         for index in indices {
@@ -14,15 +16,19 @@ extension RoomCheck {
             guard record.offset != 0, record.message != 0, record.outcome == .ok else { continue }
             switch record.kind {
             case .publish:
-                observe(position(record.epoch, record.offset), record.message, index) { "an acknowledgement" }
+                observe(position(record.epoch, record.offset), message: record.message, record: index) {
+                    "an acknowledgement"
+                }
             case .receive:
-                observe(position(record.epoch, record.offset), record.message, index) { "session \(record.process)" }
+                observe(position(record.epoch, record.offset), message: record.message, record: index) {
+                    "session \(record.process)"
+                }
             case .acknowledge, .subscribe, .read, .cursor, .fault: break
             }
         }
     }
 
-    private func observe(_ position: Position, _ message: UInt64, _ record: Int?, by observer: () -> String) {
+    private func observe(_ position: Position, message: UInt64, record: Int?, by observer: () -> String) {
         if let known = valueAt[position] {
             if known != message {
                 violate(

@@ -17,7 +17,7 @@ struct PresentSessions {
 
     /// Adds or updates a member. Returns false if it was already present and looks the same to others.
     mutating func enter(_ session: SessionID, as member: PresenceMember, watches: Bool) -> Bool {
-        let former = remove(session.slot).flatMap { $0.isEquivalent(member) ? $0 : nil }
+        let former = remove(session.slot).flatMap { $0.isEquivalent(to: member) ? $0 : nil }
         rows[session.slot] = Row(member: former ?? member, watcherIndex: watches ? watchers.count : nil)
         if watches { watchers.append(session) }
         return former == nil

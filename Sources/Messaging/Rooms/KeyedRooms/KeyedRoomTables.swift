@@ -49,7 +49,9 @@ struct KeyedRoomTables: Sendable {
     /// Sets or removes the row with the publication's key, and returns whether the room has any rows afterwards.
     mutating func apply(_ publication: Publication, timeToLive: UInt64, in slot: Int) -> Bool {
         let (offset, timestamp) = (publication.offset, publication.timestamp)
-        if publication.body.withUnsafeBytes({ postpone($0, offset, timestamp, timeToLive, slot) }) { return true }
+        let isPostponed = publication.body.withUnsafeBytes {
+            postpone($0, offset: offset, timestamp: timestamp, timeToLive: timeToLive, in: slot)
+        }; if isPostponed { return true }
         flush()
         change(slot) { $0.apply(publication, timeToLive: timeToLive) }
         if tables[slot]?.isEmpty == true { tables[slot] = nil }
@@ -59,17 +61,19 @@ struct KeyedRoomTables: Sendable {
     /// Adds the change to the backlog, unless it is a removal or very large.
     private mutating func postpone(
         _ body: UnsafeRawBufferPointer,
-        _ offset: UInt64,
-        _ timestamp: Timestamp,
-        _ timeToLive: UInt64,
-        _ slot: Int
+        offset: UInt64,
+        timestamp: Timestamp,
+        timeToLive: UInt64,
+        in slot: Int
     ) -> Bool {
         let size = body.count + TableRow.overheadMax
         guard size <= KeyedRoomTables.backlogBytes else { return false }
         if backlogEnd + size > KeyedRoomTables.backlogBytes { flush() }
         let start = backlogEnd
         if memory.count < start + size { memory += repeatElement(0, count: max(size, memory.count)) }
-        let row = memory.withUnsafeMutableBytes { NewRow(body, offset, timestamp, timeToLive, into: $0, at: start) }
+        let row = memory.withUnsafeMutableBytes {
+            NewRow(body, offset: offset, timestamp: timestamp, timeToLive: timeToLive, into: $0, at: start)
+        }
         guard let row else { return false }
         backlog.append(row)
         slots.append(slot)

@@ -130,11 +130,18 @@ package struct KeyedTable: Sendable {
     package mutating func apply(_ publication: Publication, timeToLive: UInt64 = 0) {
         publication.body.withUnsafeBytes { body in
             withUnsafeTemporaryAllocation(byteCount: body.count + TableRow.overheadMax, alignment: 1) { memory in
-                if let row = NewRow(body, publication.offset, publication.timestamp, timeToLive, into: memory, at: 0) {
+                if let row = NewRow(
+                    body,
+                    offset: publication.offset,
+                    timestamp: publication.timestamp,
+                    timeToLive: timeToLive,
+                    into: memory,
+                    at: 0
+                ) {
                     set(row, in: UnsafeRawBufferPointer(memory))
                 } else if let key = TableKey(in: body), !blocks.isEmpty {
                     let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
-                    put(nothing, for: key, key.tag, in: block(for: key, fence: key.fence))
+                    put(nothing, for: key, tag: key.tag, in: block(for: key, fence: key.fence))
                 }
             }
         }
@@ -177,10 +184,10 @@ package struct KeyedTable: Sendable {
         let key = TableKey(UnsafeRawBufferPointer(rebasing: memory[row.key]))
         let block = block(for: key, fence: row.fence, guess: row.guess)
         if row.deadline < blocks[block].due { blocks[block].due = row.deadline }
-        put(bytes, for: key, row.tag, in: block)
+        put(bytes, for: key, tag: row.tag, in: block)
     }
 
-    private mutating func put(_ row: UnsafeRawBufferPointer, for key: TableKey, _ tag: UInt8, in block: Int) {
+    private mutating func put(_ row: UnsafeRawBufferPointer, for key: TableKey, tag: UInt8, in block: Int) {
         if let former = blocks[block].put(row, for: key, tag: tag) {
             rowCount -= 1
             byteCount -= former.bodyBytes

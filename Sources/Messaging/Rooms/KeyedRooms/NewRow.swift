@@ -17,9 +17,9 @@ struct NewRow: Sendable {
     /// body sets no key.
     init?(
         _ body: UnsafeRawBufferPointer,
-        _ offset: UInt64,
-        _ timestamp: Timestamp,
-        _ timeToLive: UInt64,
+        offset: UInt64,
+        timestamp: Timestamp,
+        timeToLive: UInt64,
         into memory: UnsafeMutableRawBufferPointer,
         at start: Int
     ) {

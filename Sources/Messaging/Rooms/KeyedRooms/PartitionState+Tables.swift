@@ -7,7 +7,7 @@ import Primitives
 /// some offset can therefore keep it up to date by applying the later publications.
 extension PartitionState {
     /// Returns why a publish with a key is not appended, or nil if it is.
-    mutating func refusal(of body: ArraySlice<UInt8>, _ terms: TableTerms, in slot: Int) -> PublishOutcome? {
+    mutating func refusal(of body: ArraySlice<UInt8>, terms: TableTerms, in slot: Int) -> PublishOutcome? {
         if !terms.conditions.isEmpty, let unmet = firstUnmet(terms.conditions, in: slot) {
             return .unmet(condition: UInt64(unmet))
         }
@@ -27,7 +27,7 @@ extension PartitionState {
     }
 
     /// Updates the room's table with a publication that has just been appended.
-    mutating func enter(_ publication: Publication, _ terms: TableTerms, in slot: Int) {
+    mutating func updateTable(with publication: Publication, terms: TableTerms, in slot: Int) {
         guard MessageBody.isKeyed(publication.body) else { return }
         let hasRows = tables.apply(publication, timeToLive: terms.timeToLive, in: slot)
         noteTable(in: slot, isEmpty: !hasRows)
@@ -62,18 +62,18 @@ extension PartitionState {
     /// - Parameter ordinal: its position among the entry's publishes.
     mutating func applyChange(
         _ command: PublishCommand,
-        _ index: LogIndex,
-        _ ordinal: UInt32,
-        _ effects: inout [Effect]
+        index: LogIndex,
+        ordinal: UInt32,
+        into effects: inout [Effect]
     ) {
         guard let terms = command.terms, let slot = room(command.room),
-            refusal(of: command.body, terms, in: slot) == nil
+            refusal(of: command.body, terms: terms, in: slot) == nil
         else {
             rejected.append(Rejected(index: index, ordinal: ordinal))
             return effects.append(.changed(command.room, epoch: 0, nil))
         }
         let publication = append(command, to: slot, index: index, ordinal: ordinal)
-        enter(publication, terms, in: slot)
+        updateTable(with: publication, terms: terms, in: slot)
         effects.append(.changed(command.room, epoch: rooms[slot].epoch, publication))
     }
 

@@ -57,7 +57,8 @@ package struct LogScan: Sendable {
         for row in low..<anchors.count {
             let anchor = anchors[row]
             if let last = legs.indices.last {
-                let isSameRun = anchor.isMoved && legs[last].index == anchor.index && legs[last].ordinal == anchor.ordinal
+                let isSameRun =
+                    anchor.isMoved && legs[last].index == anchor.index && legs[last].ordinal == anchor.ordinal
                 if isSameRun || !anchor.isMoved && !legs[last].isMoved { continue }
                 legs[last].end = anchor.offset
                 // This is enough for one scan. The caller can start another one.
@@ -155,7 +156,7 @@ package struct LogScan: Sendable {
             switch command {
             case .publish(let ordinal, let command):
                 if leg.isMoved || entryIndex == leg.index && ordinal < leg.ordinal { continue }
-                guard command.room == room, !rejected.contains(entryIndex, ordinal) else { continue }
+                guard command.room == room, !rejected.contains(index: entryIndex, ordinal: ordinal) else { continue }
                 take(Publication(offset: nextOffset, timestamp: clock, body: command.body))
             case .run(let ordinal, let name, let run):
                 guard leg.isMoved, ordinal == leg.ordinal, name == room else { continue }
@@ -178,7 +179,7 @@ package struct LogScan: Sendable {
 
 extension RandomAccessCollection<PartitionState.Rejected> where Index == Int {
     /// Binary search. The rows are in log order.
-    func contains(_ index: LogIndex, _ ordinal: UInt32) -> Bool {
+    func contains(index: LogIndex, ordinal: UInt32) -> Bool {
         var low = startIndex
         var high = endIndex
         while low < high {

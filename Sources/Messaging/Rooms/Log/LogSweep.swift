@@ -64,8 +64,10 @@ package struct LogSweep: Sendable {
                 while let message = try reader.next() {
                     visits += 1
                     switch message {
-                    case .publish(let ordinal, let command): take(command, entry.index, ordinal, state)
-                    case .run(let ordinal, let name, let run): take(run, of: name, entry.index, ordinal, state)
+                    case .publish(let ordinal, let command):
+                        visit(command, index: entry.index, ordinal: ordinal, in: state)
+                    case .run(let ordinal, let name, let run):
+                        visit(run, of: name, index: entry.index, ordinal: ordinal, in: state)
                     }
                 }
                 return .success(())
@@ -76,13 +78,15 @@ package struct LogSweep: Sendable {
         try outcome.get()
     }
 
-    private mutating func take(
+    private mutating func visit(
         _ command: PublishCommand,
-        _ index: LogIndex,
-        _ ordinal: UInt32,
-        _ state: PartitionState
+        index: LogIndex,
+        ordinal: UInt32,
+        in state: PartitionState
     ) {
-        guard let slot = state.roomIndex[command.room], !state.rejected.contains(index, ordinal) else { return }
+        guard let slot = state.roomIndex[command.room], !state.rejected.contains(index: index, ordinal: ordinal) else {
+            return
+        }
         let room = state.rooms[slot]
         var count: Count
         if let known = counts[room.name], known.epoch == room.epoch {
@@ -93,35 +97,36 @@ package struct LogSweep: Sendable {
             count = Count(epoch: room.epoch, offset: anchor.offset, bytesBefore: anchor.bytesBefore)
         }
         let publication = Publication(offset: count.offset, timestamp: clock, body: command.body)
-        keep(publication, count.bytesBefore, room)
+        keep(publication, bytesBefore: count.bytesBefore, in: room)
         count.offset += 1
         count.bytesBefore += UInt64(command.body.count)
         counts[room.name] = count
     }
 
-    private mutating func take(
+    private mutating func visit(
         _ run: MovedRoom.Run,
         of name: RoomName,
-        _ index: LogIndex,
-        _ ordinal: UInt32,
-        _ state: PartitionState
+        index: LogIndex,
+        ordinal: UInt32,
+        in state: PartitionState
     ) {
         guard let slot = state.roomIndex[name], let last = run.publications.last else { return }
         let room = state.rooms[slot]
         // The run may belong to a room that was deleted, or may have been moved again.
-        guard let anchor = room.anchors.last(where: { $0.offset <= last.offset }), anchor.isMoved, anchor.index == index,
+        guard let anchor = room.anchors.last(where: { $0.offset <= last.offset }), anchor.isMoved,
+            anchor.index == index,
             anchor.ordinal == ordinal
         else { return }
         // An imported run does not know how many bytes came before it.
         let beforeAnchor = run.publications.prefix { $0.offset < anchor.offset }.reduce(0) { $0 + $1.body.count }
         var bytesBefore = anchor.bytesBefore - UInt64(beforeAnchor)
         for publication in run.publications {
-            keep(publication, bytesBefore, room)
+            keep(publication, bytesBefore: bytesBefore, in: room)
             bytesBefore += UInt64(publication.body.count)
         }
     }
 
-    private mutating func keep(_ publication: Publication, _ bytesBefore: UInt64, _ room: PartitionState.Room) {
+    private mutating func keep(_ publication: Publication, bytesBefore: UInt64, in room: PartitionState.Room) {
         guard publication.offset >= room.first else { return }
         if publication.timestamp < room.horizon(at: time), !room.isHeld {
             // If a cursor's hold ends during the sweep, keep collecting. Otherwise there would be a hole after the

@@ -68,7 +68,7 @@ package struct PresenceMember: Equatable, Sendable {
     package var weight: Int { bytes.count + 96 }
 
     /// Returns true if the two differ at most in `since`.
-    package func isEquivalent(_ other: PresenceMember) -> Bool { bytes[8...] == other.bytes[8...] }
+    package func isEquivalent(to other: PresenceMember) -> Bool { bytes[8...] == other.bytes[8...] }
 
     private func field(_ number: Int) -> ArraySlice<UInt8> {
         bytes[PresenceMember.start(of: number, in: bytes)..<PresenceMember.start(of: number + 1, in: bytes)]

@@ -81,7 +81,7 @@ extension PartitionState {
 
     package func contains(_ room: RoomName) -> Bool { roomIndex[room] != nil }
 
-    mutating func applyDeletion(_ reader: inout ByteReader, _ effects: inout [Effect]) throws(DecodeError) {
+    mutating func applyDeletion(_ reader: inout ByteReader, into effects: inout [Effect]) throws(DecodeError) {
         func names() throws(DecodeError) -> [RoomName] {
             var list: [RoomName] = []
             for _ in 0..<(try reader.readCount(limit: reader.remaining, "rooms")) {
@@ -92,16 +92,16 @@ extension PartitionState {
         for name in try names() where roomIndex[name] == nil { eras.keep(name) }
         let named = try names()
         guard !named.isEmpty else { return }
-        var ended = 0
+        var deleted = 0
         for name in named {
-            if let slot = roomIndex[name], end(slot) { ended += 1 }
+            if let slot = roomIndex[name], delete(slot) { deleted += 1 }
         }
-        if ended > 0 { eras.advance() }
-        effects.append(.roomsEnded(ended))
+        if deleted > 0 { eras.advance() }
+        effects.append(.roomsEnded(deleted))
     }
 
     /// Returns false if the room contains something that is still needed.
-    private mutating func end(_ slot: Int) -> Bool {
+    private mutating func delete(_ slot: Int) -> Bool {
         expire(slot)
         guard rooms[slot].isEmpty else { return false }
         if rooms[slot].creator != .unknown, schedule.hasMessages(for: rooms[slot].name) {

@@ -10,14 +10,8 @@ extension PartitionState {
     /// How long a message is postponed if the partition reached its room limit while the release was in flight.
     private static let postponement: UInt64 = 1000
 
-    mutating func applyOperation(
-        _ operation: RoomOperation,
-        _ relay: RelayID,
-        _ sequence: UInt64,
-        _ acknowledgedBelow: UInt64,
-        _ effects: inout [Effect]
-    ) {
-        applyOnce(in: operation.room, relay, sequence, acknowledgedBelow, &effects) { $0.decide(operation) }
+    mutating func applyOperation(_ operation: RoomOperation, from origin: Origin, into effects: inout [Effect]) {
+        applyOnce(in: operation.room, from: origin, into: &effects) { $0.decide(operation) }
     }
 
     private mutating func decide(_ operation: RoomOperation) -> PublishOutcome {
@@ -64,12 +58,7 @@ extension PartitionState {
     }
 
     /// - Parameter ordinal: the position of the release among the entry's publishes.
-    mutating func applyRelease(
-        _ release: Release,
-        _ index: LogIndex,
-        _ ordinal: UInt32,
-        _ effects: inout [Effect]
-    ) {
+    mutating func applyRelease(_ release: Release, index: LogIndex, ordinal: UInt32, into effects: inout [Effect]) {
         let command = release.command
         if schedule.serial(of: release.id, in: command.room) == release.serial,
             var message = schedule.remove(release.id, from: command.room)

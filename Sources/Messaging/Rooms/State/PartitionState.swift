@@ -117,6 +117,14 @@ package struct PartitionState: Sendable {
 
     // MARK: Apply
 
+    /// A command's position in the stream of the relay that sent it. Replicas recognize retries by it.
+    struct Origin {
+        let relay: RelayID
+        let sequence: UInt64
+        /// The relay has seen the outcomes of all its commands below this sequence number.
+        let acknowledgedBelow: UInt64
+    }
+
     /// An effect of an applied entry.
     package enum Effect: Sendable {
         /// A publish was decided. `publication` is set only if this entry has appended it.
@@ -151,7 +159,7 @@ package struct PartitionState: Sendable {
         guard !data.isEmpty else { return }
         let outcome = data.withUnsafeBytes { raw -> Result<Void, DecodeError> in
             do throws(DecodeError) {
-                try applyCommands(index, raw, data, &effects)
+                try applyCommands(raw, of: data, index: index, into: &effects)
                 return .success(())
             } catch {
                 return .failure(error)
@@ -167,10 +175,10 @@ package struct PartitionState: Sendable {
     }
 
     private mutating func applyCommands(
-        _ index: LogIndex,
         _ raw: UnsafeRawBufferPointer,
-        _ data: [UInt8],
-        _ effects: inout [Effect]
+        of data: [UInt8],
+        index: LogIndex,
+        into effects: inout [Effect]
     ) throws(DecodeError) {
         var reader = ByteReader(raw)
         let version = try reader.readByte()
@@ -178,37 +186,39 @@ package struct PartitionState: Sendable {
             throw .unknown(field: "command batch version", value: UInt64(version))
         }
         now = max(now, try reader.readVarint())
-        if format > PartitionState.firstFormat { noteWritten(data.count, index, isMove: false) }
+        if format > PartitionState.firstFormat { noteWritten(bytes: data.count, at: index, isMove: false) }
         var ordinal: UInt32 = 0
         var movedRuns: UInt32 = 0
         while !reader.isAtEnd {
             let tag = try reader.readByte()
             switch RoomEntryWriter.Tag(rawValue: tag) {
             case .publish:
-                let relay = RelayID(rawValue: try reader.read())
-                let sequence = try reader.readVarint()
-                let acknowledgedBelow = try reader.readVarint()
+                let origin = Origin(
+                    relay: RelayID(rawValue: try reader.read()),
+                    sequence: try reader.readVarint(),
+                    acknowledgedBelow: try reader.readVarint()
+                )
                 let count = try reader.readCount(limit: reader.remaining, "publish command")
                 let start = reader.position
                 let bytes = try reader.readRaw(count: count)
                 if RoomPart.isEncoded(in: bytes) {
                     let part = try RoomPart(decoding: bytes, of: data[start..<(start + count)])
-                    applyPart(part, index, movedRuns, relay, sequence, acknowledgedBelow, &effects)
+                    applyPart(part, from: origin, index: index, ordinal: movedRuns, into: &effects)
                     if !part.publications.isEmpty { movedRuns += 1 }
                     continue
                 }
                 if RoomOperation.isEncoded(in: bytes) {
-                    applyOperation(try RoomOperation(decoding: bytes), relay, sequence, acknowledgedBelow, &effects)
+                    applyOperation(try RoomOperation(decoding: bytes), from: origin, into: &effects)
                     continue
                 }
                 let command = try PublishCommand(decoding: bytes, of: data[start..<(start + count)])
-                applyPublish(index, ordinal, relay, sequence, acknowledgedBelow, command, &effects)
+                applyPublish(command, from: origin, index: index, ordinal: ordinal, into: &effects)
                 ordinal += 1
             case .release:
-                applyRelease(try Release(from: &reader, of: data), index, ordinal, &effects)
+                applyRelease(try Release(from: &reader, of: data), index: index, ordinal: ordinal, into: &effects)
                 ordinal += 1
             case .change:
-                applyChange(try PublishCommand(from: &reader, of: data), index, ordinal, &effects)
+                applyChange(try PublishCommand(from: &reader, of: data), index: index, ordinal: ordinal, into: &effects)
                 ordinal += 1
             case .cursors, .detailedCursors:
                 let hasDetails = tag == RoomEntryWriter.Tag.detailedCursors.rawValue
@@ -239,10 +249,10 @@ package struct PartitionState: Sendable {
                 }
                 adopt(format)
             case .end:
-                try applyDeletion(&reader, &effects)
+                try applyDeletion(&reader, into: &effects)
             case .move:
                 let (upTo, clock, rooms) = try MovedRoom.readMove(&reader, of: data)
-                noteWritten(0, index, isMove: true)
+                noteWritten(bytes: 0, at: index, isMove: true)
                 for room in rooms {
                     applyMove(room, to: index, ordinal: movedRuns, upTo: upTo, clock: clock)
                     movedRuns += UInt32(room.runs.count)
@@ -268,44 +278,42 @@ package struct PartitionState: Sendable {
     /// Decides a command that a relay may have sent before, and answers a retry with the first outcome.
     mutating func applyOnce(
         in room: RoomName,
-        _ relay: RelayID,
-        _ sequence: UInt64,
-        _ acknowledgedBelow: UInt64,
-        _ effects: inout [Effect],
+        from origin: Origin,
+        into effects: inout [Effect],
         decide: (inout PartitionState) -> PublishOutcome
     ) {
         relays.resumeLooks(now: now)
         let outcome: PublishOutcome
-        switch relays.verdict(relay, sequence) {
+        switch relays.verdict(origin.relay, origin.sequence) {
         case .fresh:
             outcome = decide(&self)
-            relays.record(relay, sequence, outcome, acknowledgedBelow: acknowledgedBelow, now: now)
+            relays.record(origin.relay, origin.sequence, outcome, acknowledgedBelow: origin.acknowledgedBelow, now: now)
         case .repeated(let first?): outcome = first
         case .repeated(nil), .outOfOrder: return
         }
-        effects.append(.published(relay: relay, sequence: sequence, room: room, outcome: outcome, publication: nil))
+        effects.append(
+            .published(relay: origin.relay, sequence: origin.sequence, room: room, outcome: outcome, publication: nil)
+        )
     }
 
     private mutating func applyPublish(
-        _ index: LogIndex,
-        _ ordinal: UInt32,
-        _ relay: RelayID,
-        _ sequence: UInt64,
-        _ acknowledgedBelow: UInt64,
         _ command: PublishCommand,
-        _ effects: inout [Effect]
+        from origin: Origin,
+        index: LogIndex,
+        ordinal: UInt32,
+        into effects: inout [Effect]
     ) {
         if command.author.isKnown { adopt(PartitionState.identityFormat) }
         if format > PartitionState.firstFormat { relays.resumeLooks(now: now) }
-        switch relays.verdict(relay, sequence) {
+        switch relays.verdict(origin.relay, origin.sequence) {
         case .fresh: break
         case .repeated(let first):
             rejected.append(Rejected(index: index, ordinal: ordinal))
             if let first {
                 effects.append(
                     .published(
-                        relay: relay,
-                        sequence: sequence,
+                        relay: origin.relay,
+                        sequence: origin.sequence,
                         room: command.room,
                         outcome: first,
                         publication: nil
@@ -328,11 +336,11 @@ package struct PartitionState: Sendable {
                 limits: limits
             ) {
                 outcome = verdict
-            } else if let terms = command.terms, let refusal = refusal(of: command.body, terms, in: slot) {
+            } else if let terms = command.terms, let refusal = refusal(of: command.body, terms: terms, in: slot) {
                 outcome = refusal
             } else {
                 let appended = append(command, to: slot, index: index, ordinal: ordinal)
-                if let terms = command.terms { enter(appended, terms, in: slot) }
+                if let terms = command.terms { updateTable(with: appended, terms: terms, in: slot) }
                 publication = appended
                 outcome = .appended(Position(epoch: rooms[slot].epoch, offset: appended.offset))
             }
@@ -340,11 +348,11 @@ package struct PartitionState: Sendable {
             outcome = refusalOfRoom(by: command.author) ?? .limitReached
         }
         if publication == nil { rejected.append(Rejected(index: index, ordinal: ordinal)) }
-        relays.record(relay, sequence, outcome, acknowledgedBelow: acknowledgedBelow, now: now)
+        relays.record(origin.relay, origin.sequence, outcome, acknowledgedBelow: origin.acknowledgedBelow, now: now)
         effects.append(
             .published(
-                relay: relay,
-                sequence: sequence,
+                relay: origin.relay,
+                sequence: origin.sequence,
                 room: command.room,
                 outcome: outcome,
                 publication: publication
@@ -478,7 +486,7 @@ package struct PartitionState: Sendable {
         while milestones.count > 1, milestones[1].index <= floor { milestones.removeFirst() }
     }
 
-    mutating func noteWritten(_ count: Int, _ index: LogIndex, isMove: Bool) {
+    mutating func noteWritten(bytes count: Int, at index: LogIndex, isMove: Bool) {
         let isDue = milestones.last.map { written - $0.written >= Milestone.spacing } ?? true
         if isDue || isMove, milestones.last?.index != index {
             milestones.append(Milestone(index: index, written: written, clock: now))

@@ -98,15 +98,15 @@ struct ProducerRegistry: Sendable {
     static let producerIdle: UInt64 = 24 * 3600 * 1000
 
     struct Producer: Equatable, Sendable {
-        var epoch: UInt64
+        var generation: UInt64
         var lastSequence: UInt64
         /// Offsets of sequences `lastSequence - ring.count + 1 ... lastSequence`.
         var ring: Deque<UInt64>
         var lastTime: Timestamp
 
         mutating func advance(to stamp: ProducerStamp, offset: UInt64, at now: Timestamp) {
-            if stamp.epoch != epoch { ring.removeAll() }
-            (epoch, lastSequence, lastTime) = (stamp.epoch, stamp.sequence, now)
+            if stamp.epoch != generation { ring.removeAll() }
+            (generation, lastSequence, lastTime) = (stamp.epoch, stamp.sequence, now)
             ring.append(offset)
             if ring.count > ProducerRegistry.ringSize { ring.removeFirst() }
         }
@@ -169,8 +169,8 @@ struct ProducerRegistry: Sendable {
 
     private func verdict(on stamp: ProducerStamp, after known: Producer?, _ roomEpoch: UInt64) -> PublishOutcome? {
         guard let known else { return stamp.sequence == 0 ? nil : .unknownProducer }
-        if stamp.epoch < known.epoch { return .fenced(currentEpoch: known.epoch) }
-        if stamp.epoch > known.epoch { return stamp.sequence == 0 ? nil : .sequenceGap(expected: 0) }
+        if stamp.epoch < known.generation { return .fenced(currentEpoch: known.generation) }
+        if stamp.epoch > known.generation { return stamp.sequence == 0 ? nil : .sequenceGap(expected: 0) }
         if stamp.sequence <= known.lastSequence {
             let back = known.lastSequence - stamp.sequence
             guard back < UInt64(known.ring.count) else { return .duplicateUnknownOffset }
@@ -193,7 +193,8 @@ struct ProducerRegistry: Sendable {
             if producers[name]?.advance(to: stamp, offset: offset, at: now) == nil {
                 // If a producer with this id exists without a user, the user continues with a private copy of it, and
                 // so cannot fence others.
-                var producer = producers[name.withoutUser] ?? Producer(epoch: 0, lastSequence: 0, ring: [], lastTime: 0)
+                var producer =
+                    producers[name.withoutUser] ?? Producer(generation: 0, lastSequence: 0, ring: [], lastTime: 0)
                 producer.advance(to: stamp, offset: offset, at: now)
                 let owned = name.compacted
                 order.append(owned)
@@ -258,7 +259,7 @@ struct ProducerRegistry: Sendable {
         for id in order {
             guard let known = producers[id] else { continue }
             write(id)
-            writer.writeVarint(known.epoch)
+            writer.writeVarint(known.generation)
             writer.writeVarint(known.lastSequence)
             writer.writeVarint(known.lastTime)
             writer.writeVarint(UInt64(known.ring.count))
@@ -281,7 +282,7 @@ struct ProducerRegistry: Sendable {
         }
         for _ in 0..<(try reader.readCount(limit: ProducerRegistry.decodedMax, "producers")) {
             let id = try name("producer id")
-            let epoch = try reader.readVarint()
+            let generation = try reader.readVarint()
             let sequence = try reader.readVarint()
             let time = try reader.readVarint()
             var ring: Deque<UInt64> = []
@@ -289,7 +290,7 @@ struct ProducerRegistry: Sendable {
                 ring.append(try reader.readVarint())
             }
             order.append(id)
-            producers[id] = Producer(epoch: epoch, lastSequence: sequence, ring: ring, lastTime: time)
+            producers[id] = Producer(generation: generation, lastSequence: sequence, ring: ring, lastTime: time)
         }
         for _ in 0..<(try reader.readCount(limit: 2 * ProducerRegistry.decodedMax, "idempotency keys")) {
             let key = Key(name: try name("idempotency key"), time: try reader.readVarint())

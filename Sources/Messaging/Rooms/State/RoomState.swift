@@ -257,7 +257,13 @@ extension PartitionState {
             }
             if let rest = moved.rest, rest.offset < next, !rows.contains(where: { $0.offset == rest.offset }) {
                 rows.append(
-                    Anchor(offset: rest.offset, index: upTo, ordinal: 0, timestamp: clock, bytesBefore: rest.bytesBefore)
+                    Anchor(
+                        offset: rest.offset,
+                        index: upTo,
+                        ordinal: 0,
+                        timestamp: clock,
+                        bytesBefore: rest.bytesBefore
+                    )
                 )
             }
             anchors = Deque(rows.sorted { $0.offset < $1.offset })

@@ -9,25 +9,25 @@ extension PartitionState {
     /// - Parameter ordinal: the position of the part's messages among the runs of the entry.
     mutating func applyPart(
         _ part: RoomPart,
-        _ index: LogIndex,
-        _ ordinal: UInt32,
-        _ relay: RelayID,
-        _ sequence: UInt64,
-        _ acknowledgedBelow: UInt64,
-        _ effects: inout [Effect]
+        from origin: Origin,
+        index: LogIndex,
+        ordinal: UInt32,
+        into effects: inout [Effect]
     ) {
-        applyOnce(in: part.room, relay, sequence, acknowledgedBelow, &effects) { $0.decide(part, index: index, ordinal: ordinal) }
+        applyOnce(in: part.room, from: origin, into: &effects) { $0.decide(part, index: index, ordinal: ordinal) }
     }
 
     private mutating func decide(_ part: RoomPart, index: LogIndex, ordinal: UInt32) -> PublishOutcome {
         let isNew = !contains(part.room)
         guard let slot = room(part.room) else { return .limitReached }
         let isServed = rooms[slot].anchors.last?.isMoved == false
-        if !isServed, isNew || part.epoch >= rooms[slot].epoch { take(part, slot, index: index, ordinal: ordinal) }
+        if !isServed, isNew || part.epoch >= rooms[slot].epoch {
+            merge(part, into: slot, index: index, ordinal: ordinal)
+        }
         return .appended(Position(epoch: rooms[slot].epoch, offset: rooms[slot].next - 1))
     }
 
-    private mutating func take(_ part: RoomPart, _ slot: Int, index: LogIndex, ordinal: UInt32) {
+    private mutating func merge(_ part: RoomPart, into slot: Int, index: LogIndex, ordinal: UInt32) {
         let retained = rooms[slot].retainedBytes
         let start = rooms[slot].anchors.first
         if part.epoch != rooms[slot].epoch {
@@ -40,7 +40,7 @@ extension PartitionState {
             rooms[slot].skip(to: part.first)
         }
         if part.first == rooms[slot].next, !part.publications.isEmpty {
-            noteWritten(0, index, isMove: true)
+            noteWritten(bytes: 0, at: index, isMove: true)
             rooms[slot].append(run: part.publications, index: index, ordinal: ordinal)
         }
         if !part.lineage.isEmpty {
