@@ -51,7 +51,8 @@ struct KeyedRoomTables: Sendable {
         let (offset, timestamp) = (publication.offset, publication.timestamp)
         let isPostponed = publication.body.withUnsafeBytes {
             postpone($0, offset: offset, timestamp: timestamp, timeToLive: timeToLive, in: slot)
-        }; if isPostponed { return true }
+        }
+        if isPostponed { return true }
         flush()
         change(slot) { $0.apply(publication, timeToLive: timeToLive) }
         if tables[slot]?.isEmpty == true { tables[slot] = nil }
