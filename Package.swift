@@ -43,6 +43,9 @@ let optimizedInDebug =
     ? [] : unsafe(["-O", "-whole-module-optimization", "-num-threads", "2", "-assert-config", "Debug"], .debug)
 let optimized = Context.environment["VENCEJO_OPTIMIZES"] == nil ? [] : optimizedInDebug
 
+// For code that runs once or mostly waits, where optimizing would only lengthen the build.
+let unoptimized = unsafe(["-Onone"], .release)
+
 func pure(
     _ name: String,
     _ dependencies: [Target.Dependency] = [],
@@ -132,7 +135,7 @@ targets += folder(
             "GossipTests",
             [
                 "Locks", "OwnThread", "Admin", "Cluster", "ClusterConfiguration", "EventLoops", "Node", "Primitives",
-                "SWIM", "vencejo", nioCore, logging,
+                "SWIM", "AdminClient", "vencejo", nioCore, logging,
             ]
         ),
         tests("PlacementTests", ["Placement", "Primitives"]),
@@ -147,6 +150,30 @@ targets += folder(
         pure("LogFormat", ["Primitives", "CLZ4"]),
         pure("BackupFormat", ["Primitives"]),
         shell("LogStorage", ["Locks", "Primitives", "LogFormat", "BackupFormat", "CPosixShims"], optimized),
+        shell(
+            "BackupEngine",
+            [
+                "Admin", "BackupFormat", "Broker", "ClusterConfiguration", "Console", "EventLoops", "Hubs", "Keys",
+                "Locks", "LogFormat", "LogStorage", "PeerProtocol", "Primitives", "Rooms", "SystemOpenSSL", logging,
+            ]
+        ),
+        shell(
+            "Backup",
+            [
+                "Admin", "AdminClient", "BackupEngine", "BackupFormat", "CPosixShims", "ClusterConfiguration",
+                "Console", "EventLoops", "Locks", "LogStorage", "Primitives", "SystemOpenSSL",
+            ],
+            unoptimized
+        ),
+        shell(
+            "Restore",
+            [
+                "Admin", "AdminClient", "Backup", "BackupEngine", "ClientProtocol", "ClusterConfiguration", "Console",
+                "EventLoops", "Import", "Locks", "LogStorage", "Primitives", "RESP", "Rooms", "SystemOpenSSL",
+                "VencejoClient",
+            ],
+            unoptimized
+        ),
         tests("BackupFormatTests", ["BackupFormat", "Primitives"]),
         tests(
             "LogStorageTests",
@@ -212,6 +239,21 @@ targets += folder(
             [
                 "Primitives", "RESP", "RedisBackplane", "Hubs", "EventLoops", "SystemOpenSSL", nioCore, collections,
             ]
+        ),
+        shell(
+            "RedisTakeover",
+            [
+                "Admin", "Broker", "ClusterConfiguration", "EventLoops", "Hubs", "Locks", "PeerProtocol", "Primitives",
+                "RESP", "RedisBackplane", "Rooms",
+            ]
+        ),
+        shell(
+            "Import",
+            [
+                "AdminClient", "ClusterConfiguration", "Console", "EventLoops", "Locks", "LogStorage", "Primitives",
+                "RESP", "RedisImport", "SystemOpenSSL",
+            ],
+            unoptimized
         ),
         .target(name: "RedisProcess", dependencies: ["Locks"], path: "Tests/Redis/RedisProcess", swiftSettings: common),
         .target(
@@ -315,7 +357,7 @@ targets += folder(
         shell(
             "ClusterConfiguration",
             ["Primitives", "RESP", "SWIM", "TOML", "WebSocket"],
-            unsafe(["-Onone"], .release)
+            unoptimized
         ),
         shell(
             "Admin",
@@ -324,6 +366,15 @@ targets += folder(
                 logging, nioCore, nioPosix,
                 .product(name: "NIOConcurrencyHelpers", package: "swift-nio"),
             ]
+        ),
+        shell("Console", ["ClientProtocol", "Locks", "LogStorage", "Primitives"], unoptimized),
+        shell(
+            "AdminClient",
+            [
+                "Admin", "ChannelTLS", "ClusterConfiguration", "Primitives", "SystemOpenSSL", "VencejoClient",
+                "WebSocket", nioCore, nioPosix,
+            ],
+            unoptimized
         ),
         shell(
             "Node",
@@ -334,7 +385,7 @@ targets += folder(
                 "LogStorage", "Access", "Tokens", "HTTPClient", "ClientProtocol", "WebSocket",
                 "EventLoops", "ClusterConfiguration", "Cluster", "Sessions", "Gateway", "Admin", "SystemOpenSSL",
                 "CFileBirth", "CPosixShims",
-                "RESP", "Keys", "RESPServer", "RedisBackplane", "RedisAdapter",
+                "RESP", "Keys", "RESPServer", "RedisBackplane", "RedisAdapter", "RedisTakeover", "BackupEngine",
                 nioCore, nioPosix, logging,
             ]
         ),
@@ -343,13 +394,14 @@ targets += folder(
             dependencies: [
                 "Locks", "CPosixShims", "Primitives", "Admin", "ChannelTLS", "ClusterConfiguration", "ClientProtocol",
                 "SystemOpenSSL", "WebSocket", "BackupFormat", "Broker", "Rooms",
-                "Node", "VencejoClient", "LogStorage", "EventLoops", "RESP", "RedisImport", "Tokens",
+                "Node", "VencejoClient", "LogStorage", "EventLoops", "RESP", "Tokens",
+                "AdminClient", "Backup", "BackupEngine", "Console", "Import", "Restore",
                 nioCore, nioPosix, logging,
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
             // What works for long is in other modules. The declarations of options and arguments would take the
             // optimizer as long as a whole protocol.
-            swiftSettings: common + withRuntime + unsafe(["-Onone"], .release),
+            swiftSettings: common + withRuntime + unoptimized,
             // Nobody loads symbols from the program: without their names it is 2.4 MB smaller. Functions with the same
             // machine code are linked once, which saves another 0.5 MB.
             linkerSettings: isDependency
@@ -379,7 +431,7 @@ targets += folder(
                 "ClusterConfiguration", "Admin", logging,
                 "Access", "BackupFormat", "Gateway", "Primitives", "Broker", "LogStorage", "Node", "Sessions", "SWIM",
                 "SystemOpenSSL",
-                "bench", "vencejo",
+                "AdminClient", "Backup", "BackupEngine", "Console", "Import", "Restore", "bench", "vencejo",
                 nioCore, nioPosix,
             ],
             resources: [.copy("Clients"), .copy("Releases")]
@@ -470,7 +522,7 @@ let package = Package(
     targets: targets
 )
 
-let redisTargets = ["RedisBackplane", "RedisAdapter", "RedisBackplaneTests", "RedisAdapterTests"]
+let redisTargets = ["RedisBackplane", "RedisAdapter", "RedisTakeover", "RedisBackplaneTests", "RedisAdapterTests"]
 if withoutRedis { package.targets.removeAll { redisTargets.contains($0.name) } }
 for target in package.targets where target.name == "Node" {
     target.exclude = [withoutRedis ? "RedisMode" : "WithoutRedis"]

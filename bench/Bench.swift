@@ -16,7 +16,7 @@ struct Bench: ParsableCommand {
         subcommands: [
             Fanout.self, Encodings.self, Propagation.self, Publish.self, Failover.self, Faults.self, Idle.self,
             Admission.self, RedisBenchmarks.self, Floor.self, Compare.self, Scale.self, Hot.self, Rooms.self,
-            Backup.self,
+            BackupBenchmark.self,
             Presence.self, Table.self, Schedule.self, List.self,
         ]
     )

@@ -4,8 +4,9 @@ import Glibc
 import Primitives
 
 /// Measures what a backup does to publishers, and how long a backup and its restore take.
-struct Backup: ParsableCommand {
+struct BackupBenchmark: ParsableCommand {
     static let configuration = CommandConfiguration(
+        commandName: "backup",
         abstract: "Fills a cluster, then publishes with and without a backup under way, and restores the last one.",
         discussion: """
             Each round measures publishes without a backup, and then from the beginning of one backup to its end. The \
@@ -110,7 +111,7 @@ struct Backup: ParsableCommand {
         }
         guard let process = try backup?.get() else { throw BenchError("the publishers have lost their connections") }
         try check(process, made: file)
-        return Round(without: without, during: during, seconds: Backup.seconds(from: began, to: seen))
+        return Round(without: without, during: during, seconds: Self.seconds(from: began, to: seen))
     }
 
     /// Returns the seconds that the restore takes.
@@ -128,7 +129,7 @@ struct Backup: ParsableCommand {
             logPath: "\(workspace.path)/restore.log"
         )
         while process.isRunning, Clock.now() - began < UInt64(patience * 1e9) { Clock.sleep(milliseconds: 5) }
-        let seconds = Backup.seconds(from: began, to: Clock.now())
+        let seconds = Self.seconds(from: began, to: Clock.now())
         try check(process, made: "\(data)/n1/meta/members")
         return seconds
     }

@@ -98,4 +98,9 @@ package enum SecureRandom {
         guard RAND_bytes(&bytes, Int32(count)) == 1 else { throw OpenSSLError("RAND_bytes") }
         return bytes
     }
+
+    /// Returns a random seed.
+    package static func number() throws(OpenSSLError) -> UInt64 {
+        try bytes(count: 8).reduce(0) { $0 << 8 | UInt64($1) }
+    }
 }

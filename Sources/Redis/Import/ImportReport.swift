@@ -1,3 +1,4 @@
+import Console
 import EventLoops
 import Primitives
 import RESP

@@ -1,11 +1,11 @@
 import Glibc
-import RESP
-import RedisImport
 import SystemOpenSSL
 
 /// Why there is no connection, or why it has ended.
-struct ImportSocketError: Error, CustomStringConvertible {
-    let description: String
+package struct ImportSocketError: Error, CustomStringConvertible {
+    package let description: String
+
+    package init(description: String) { self.description = description }
 }
 
 /// A TCP connection that does not block, for a loop around poll(2), with or without TLS.
@@ -146,90 +146,5 @@ final class ImportSocket {
         precondition(plain.count <= buffer.count, "a record of TLS is longer than it may be")
         buffer.copyBytes(from: plain)
         return UnsafeRawBufferPointer(rebasing: buffer[..<plain.count])
-    }
-}
-
-/// A Redis server or a node, and how to log in.
-struct RedisEndpoint: Sendable {
-    /// Files in PEM. Without authorities, the system's are used.
-    struct TLSFiles: Sendable, Equatable {
-        var authorities = ""
-        var certificate = ""
-        var key = ""
-
-        func session(to host: String) throws(OpenSSLError) -> TLSSession {
-            let context = try TLSContext(authorities: authorities, certificate: certificate, key: key)
-            return try TLSSession(connecting: context, to: host)
-        }
-    }
-
-    var host: String
-    var port: Int
-    var user = ""
-    var password = ""
-    /// Nil: the connection has no TLS.
-    var tls: TLSFiles?
-
-    init(_ url: RedisURL) {
-        host = url.host
-        port = url.port
-        user = url.user
-        password = url.password
-        guard url.isTLS else { return }
-        // The names of redis-py.
-        func file(_ name: String) -> String { url.parameters.first { $0.name == name }?.value ?? "" }
-        tls = TLSFiles(
-            authorities: file("ssl_ca_certs"),
-            certificate: file("ssl_certfile"),
-            key: file("ssl_keyfile")
-        )
-    }
-
-    var name: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
-
-    /// The command that logs in, or nil if there is no password.
-    var login: [[UInt8]]? {
-        password.isEmpty
-            ? nil : (["AUTH"] + (user.isEmpty ? [] : [user]) + [password]).map { Array($0.utf8) }
-    }
-}
-
-/// A connection that waits for each answer.
-final class RedisQuestions {
-    let endpoint: RedisEndpoint
-    private let socket: ImportSocket
-    private var session = QuestionSession()
-
-    init(_ endpoint: RedisEndpoint) throws(ImportSocketError) {
-        self.endpoint = endpoint
-        socket = try ImportSocket(endpoint)
-        if let login = endpoint.login, let error = try ask([login])[0].errorText {
-            throw ImportSocketError(description: error)
-        }
-    }
-
-    func ask(_ words: String...) throws(ImportSocketError) -> RESPValue { try ask([words.map { Array($0.utf8) }])[0] }
-
-    /// Sends all commands at once, and returns their answers.
-    func ask(_ commands: [[[UInt8]]], seconds: Int32 = 30) throws(ImportSocketError) -> [RESPValue] {
-        session.send(commands)
-        var replies: [RESPValue] = []
-        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 64 << 10, alignment: 16)
-        defer { buffer.deallocate() }
-        while replies.count < commands.count {
-            try socket.send(&session.output)
-            var ready = pollfd(fd: socket.descriptor, events: Int16(POLLIN), revents: 0)
-            if socket.isSending { ready.events |= Int16(POLLOUT) }
-            let count = poll(&ready, 1, seconds * 1000)
-            if count < 0, errno == EINTR { continue }
-            guard count > 0 else { throw ImportSocketError(description: "\(endpoint.name) does not answer") }
-            guard let bytes = try socket.receive(buffer) else { continue }
-            do {
-                replies += try session.receive(bytes)
-            } catch {
-                throw ImportSocketError(description: "\(endpoint.name) is no Redis server")
-            }
-        }
-        return replies
     }
 }

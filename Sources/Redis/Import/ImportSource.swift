@@ -1,3 +1,4 @@
+import Console
 import Glibc
 import LogStorage
 import RESP

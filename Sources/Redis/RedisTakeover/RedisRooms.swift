@@ -16,8 +16,8 @@ final class RedisRooms {
     /// Bytes that are on their way to the log at a time, beside the clients' messages.
     private static let window = 1 << 20
 
-    private let redis: RedisBridge
-    private let takeover: NodeTakeover
+    private let redis: any TakeoverSource
+    private let node: any TakeoverHost
     private let names: RedisNames
     private let report: ((inout TakeoverReport) -> Void) -> Void
 
@@ -29,9 +29,13 @@ final class RedisRooms {
     /// Some messages were gone before they could be copied.
     private var hasGaps = false
 
-    init(_ redis: RedisBridge, _ takeover: NodeTakeover, report: @escaping ((inout TakeoverReport) -> Void) -> Void) {
+    init(
+        _ redis: any TakeoverSource,
+        _ node: any TakeoverHost,
+        report: @escaping ((inout TakeoverReport) -> Void) -> Void
+    ) {
         self.redis = redis
-        self.takeover = takeover
+        self.node = node
         self.report = report
         names = RedisNames(
             prefix: redis.configuration.redis.channelPrefix,
@@ -128,7 +132,7 @@ final class RedisRooms {
                 [RESPCommand("XINFO", "GROUPS", RESPArgument($0)), RESPCommand("XINFO", "STREAM", RESPArgument($0))]
             }
         )
-        let featureLevel = await takeover.featureLevel()
+        let featureLevel = await node.featureLevel()
         var waiting: [StreamCopy] = []
         var seen: Set<RoomName> = []
         for (row, key) in keys.enumerated() {
@@ -185,7 +189,7 @@ final class RedisRooms {
                 list.append((part.room, part.encoded()))
                 bytes += list[list.count - 1].part.count
             }
-            for result in await takeover.store(list) {
+            for result in await node.store(list) {
                 switch result {
                 case .success(.appended(let position)): positions.append(position)
                 case .failure(.refused(.limitReached)):

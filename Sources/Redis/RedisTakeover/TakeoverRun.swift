@@ -3,7 +3,7 @@ import Broker
 import ClusterConfiguration
 import EventLoops
 import Locks
-import Logging
+import PeerProtocol
 import Primitives
 
 /// Why a takeover cannot begin or go on. The rooms stay in Redis.
@@ -15,9 +15,8 @@ package struct TakeoverRefusal: Error, CustomStringConvertible {
 
 /// Finishes the takeover of the rooms from Redis, at the node that an operator has asked: copies the rooms while
 /// clients use them, lets all nodes pause, copies the rest, and removes the record.
-final class TakeoverRun: Sendable {
-    private let node: NodeRuntime
-    private let report: NodeReport
+package final class TakeoverRun: Sendable {
+    private let node: any TakeoverHost
     private let progress = RankedLock(.registry, TakeoverReport(state: .redis))
 
     /// How long nodes may take to leave Redis. Publishes wait meanwhile.
@@ -26,16 +25,11 @@ final class TakeoverRun: Sendable {
     private static let fewMessages = 1000
     private static let passesMax = 5
 
-    init(_ node: NodeRuntime, _ report: NodeReport) {
-        self.node = node
-        self.report = report
-    }
-
-    private var takeover: NodeTakeover { node.takeover }
+    package init(_ node: any TakeoverHost) { self.node = node }
 
     /// Returns how far the takeover is. With `begins`, it goes on in the background, unless it does so already.
-    func answer(begins: Bool) async -> TakeoverReport {
-        let isDone = await takeover.record() == nil
+    package func answer(begins: Bool) async -> TakeoverReport {
+        let isDone = await node.record() == nil
         return progress.withLock { progress in
             if progress.state == .redis, isDone {
                 (progress.state, progress.failure) = (.done, nil)
@@ -52,15 +46,14 @@ final class TakeoverRun: Sendable {
             try await finish()
             progress.withLock { $0.state = .done }
         } catch {
-            node.events.append(kind: "redis", "the takeover was given up: \(error)")
-            node.logger.warning("the takeover was given up", metadata: ["reason": "\(error)"])
+            node.logFailure(error)
             progress.withLock { ($0.state, $0.failure) = (.redis, "\(error)") }
         }
     }
 
     private func finish() async throws {
-        guard let redis = await takeover.bridge() else { throw TakeoverRefusal("this node has only just started") }
-        let rooms = RedisRooms(redis, takeover) { change in self.progress.withLock { change(&$0) } }
+        guard let redis = await node.source() else { throw TakeoverRefusal("this node has only just started") }
+        let rooms = RedisRooms(redis, node) { change in self.progress.withLock { change(&$0) } }
         try await checkNodes(rooms)
         var took = Interval.zero
         for _ in 0..<TakeoverRun.passesMax {
@@ -103,7 +96,7 @@ final class TakeoverRun: Sendable {
     /// What a node outside the cluster writes to Redis would reach nobody, and messages that are acknowledged after the
     /// takeover need all their copies.
     private func checkNodes(_ rooms: RedisRooms) async throws {
-        let members = node.members.list.nodes.map(\.name)
+        let members = node.members.map(\.name)
         let listed = node.configuration.nodes.map(\.id)
         let outside = Set(try await rooms.users() + listed).subtracting(members).sorted()
         guard outside.isEmpty else {
@@ -112,15 +105,15 @@ final class TakeoverRun: Sendable {
                     + "them and remove them from the file"
             )
         }
-        if let health = await report.status().health, !health.healthy {
+        guard await node.isClusterHealthy() else {
             throw TakeoverRefusal("the cluster is not whole: wait until vencejo status says that it is")
         }
     }
 
     /// Waits until no member uses Redis any more. A node that is down may only be out of reach, and still be writing.
     private func awaitUsers(until deadline: Instant) async throws {
-        while let record = await takeover.record() {
-            let names = node.members.list.nodes.filter { member in record.users.contains { $0.node == member.id } }
+        while let record = await node.record() {
+            let names = node.members.filter { member in record.users.contains { $0.node == member.id } }
                 .map(\.name)
             guard !names.isEmpty else { return }
             guard MonotonicClock.now() < deadline else {
@@ -135,14 +128,10 @@ final class TakeoverRun: Sendable {
 
     /// Changes the record, however often other changes come first. Nil removes it.
     private func change(_ changed: (Takeover) throws -> Takeover?) async throws {
-        while let record = await takeover.record() {
+        while let record = await node.record() {
             let wanted = try changed(record)
             guard wanted != record else { return }
-            switch await takeover.replace(record, by: wanted) {
-            case .done: return
-            case .outdated: continue
-            case .failed(let reason): throw TakeoverRefusal(reason)
-            }
+            if try await node.replace(record, by: wanted) { return }
         }
     }
 }

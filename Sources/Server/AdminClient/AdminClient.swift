@@ -41,7 +41,7 @@ package struct AdminClient: Equatable, Sendable, CustomStringConvertible {
     }
 
     /// Sends a request. The body, if there is one, is JSON.
-    func send(
+    package func send(
         _ method: String,
         _ path: String,
         json: [UInt8],
@@ -67,7 +67,7 @@ package struct AdminClient: Equatable, Sendable, CustomStringConvertible {
     }
 
     /// Returns the body of the answer, or throws the node's refusal.
-    func body(of method: String, _ path: String, timeout: Interval) async throws -> [UInt8] {
+    package func body(of method: String, _ path: String, timeout: Interval) async throws -> [UInt8] {
         let response = try await send(method, path, json: [], timeout: timeout)
         if response.status == 200 { return response.body }
         throw Refusal(
@@ -105,8 +105,8 @@ package struct AdminClient: Equatable, Sendable, CustomStringConvertible {
         }
     }
 
-    static let refused = "connection refused"
-    static let silence = "no answer in time"
+    package static let refused = "connection refused"
+    package static let silence = "no answer in time"
 
     /// Describes in a few words why there was no answer.
     package static func explain(_ error: any Error) -> String {

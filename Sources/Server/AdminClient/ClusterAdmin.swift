@@ -1,5 +1,4 @@
 import Admin
-import ArgumentParser
 import ClusterConfiguration
 import Primitives
 
@@ -8,15 +7,15 @@ import Primitives
 /// By default, admin ports listen on loopback only. On n1's machine, the admin addresses of n2 and n3 therefore lead to
 /// n1. For this reason, a node is identified by the name in its answer and not by its address, and a node that cannot
 /// be reached directly is asked through another one, over the mesh.
-struct ClusterAdmin: Sendable {
+package struct ClusterAdmin: Sendable {
     /// A node whose admin port can be reached from here.
-    struct Door: Sendable {
-        var client: AdminClient
-        var report: StatusReport
+    package struct Door: Sendable {
+        package var client: AdminClient
+        package var report: StatusReport
         /// True if the node forwards requests and says which node an answer is from. Programs before feature level 2 do
         /// neither.
         var passesOn: Bool
-        var name: String { report.node }
+        package var name: String { report.node }
 
         /// True if other members can be asked through this one.
         var leadsToOthers: Bool {
@@ -24,11 +23,28 @@ struct ClusterAdmin: Sendable {
         }
     }
 
+    /// A node's report about itself, or the reason why there is none.
+    package struct Answer: Sendable {
+        package var node: ClusterConfiguration.Node
+        package var report: StatusReport?
+        /// Why there is no report.
+        package var reason: String
+
+        package init(node: ClusterConfiguration.Node, report: StatusReport? = nil, reason: String = "") {
+            (self.node, self.report, self.reason) = (node, report, reason)
+        }
+
+        /// The node is running, but does not participate until it has reached its peers.
+        package var isWaiting: Bool { reason.hasPrefix(AdminRoutes.waiting(node.id)) }
+        /// A sentence that explains why the node has no report.
+        package var absence: String { isWaiting ? reason : "\(node.id) does not answer: \(reason)" }
+    }
+
     /// Why a node was not asked, or did not answer.
     struct Unreachable: Error, CustomStringConvertible { let description: String }
 
-    let configuration: ClusterConfiguration
-    private(set) var doors: [Door] = []
+    package let configuration: ClusterConfiguration
+    package private(set) var doors: [Door] = []
     /// Admin addresses in the file at which no node answers, with the reasons.
     private var silent: [(client: AdminClient, reason: String)] = []
 
@@ -40,7 +56,7 @@ struct ClusterAdmin: Sendable {
     private static let grace = Duration.milliseconds(500)
 
     /// Asks all admin addresses of the file at the same time. With `wanted`, returns as soon as that node has answered.
-    static func open(
+    package static func open(
         _ configuration: ClusterConfiguration,
         until wanted: String? = nil,
         timeout: Interval = .seconds(3)
@@ -95,7 +111,7 @@ struct ClusterAdmin: Sendable {
     private init(configuration: ClusterConfiguration) { self.configuration = configuration }
 
     /// Returns advice for when no node answers, or nil if one did and refused.
-    static func advice(_ configuration: ClusterConfiguration, _ reasons: [String]) -> String? {
+    package static func advice(_ configuration: ClusterConfiguration, _ reasons: [String]) -> String? {
         guard reasons.allSatisfy({ $0.contains(AdminClient.refused) || $0.contains(AdminClient.silence) }) else {
             return nil
         }
@@ -122,7 +138,7 @@ struct ClusterAdmin: Sendable {
     /// The relevant nodes: the cluster's members, and answering nodes that are about to join or have just left. Nodes
     /// in the file come first, in its order, and then the others by name. If no node reports the members, all nodes of
     /// the file.
-    var nodes: [ClusterConfiguration.Node] {
+    package var nodes: [ClusterConfiguration.Node] {
         guard let best else { return configuration.nodes }
         var known = best.nodes
         for report in doors.map(\.report) where !known.contains(where: { $0.name == report.node }) {
@@ -143,18 +159,10 @@ struct ClusterAdmin: Sendable {
         return listed + others.sorted { $0.id < $1.id }
     }
 
-    /// Exits if no node is called `name`. If the node exists but does not answer, `send` reports that.
-    func check(_ name: String) throws {
-        let known = nodes.map(\.id)
-        if known.contains(name) || configuration.node(id: name) != nil { return }
-        Output.error("vencejo: \"\(name)\" is not a node of this cluster, which has \(known.joined(separator: ", "))")
-        throw ExitCode(64)
-    }
-
     // MARK: Asking
 
     /// Returns the answer of the node `name`, asked directly or through another node.
-    func send(
+    package func send(
         _ path: String,
         method: String = "GET",
         json: [UInt8] = [],
@@ -195,26 +203,13 @@ struct ClusterAdmin: Sendable {
         throw Unreachable(description: explain(name, reasons))
     }
 
-    func status(of name: String, timeout: Interval = .seconds(3)) async throws -> StatusReport {
+    package func status(of name: String, timeout: Interval = .seconds(3)) async throws -> StatusReport {
         let response = try await send("/status", to: name, timeout: timeout)
         // For example, a node that has just started.
         guard response.status == 200 else {
             throw Unreachable(description: AdminRefusal(json: response.body)?.error ?? "status \(response.status)")
         }
         return try StatusReport(json: response.body)
-    }
-
-    /// Sends a command to the node `name`. If it fails, prints the reason and exits.
-    func command(_ path: String, to name: String) async throws {
-        do {
-            let response = try await send(path, method: "POST", to: name, timeout: .seconds(5))
-            if response.status == 200 { return }
-            let reason = AdminRefusal(json: response.body)?.error ?? "\(response.status) \(response.text)"
-            Output.error("vencejo: \(name): \(reason)")
-        } catch {
-            Output.error("vencejo: \(name) is not reached: \(AdminClient.explain(error))")
-        }
-        throw ExitCode.failure
     }
 
     private func explain(_ name: String, _ reasons: [String]) -> String {
@@ -239,27 +234,27 @@ struct ClusterAdmin: Sendable {
     // MARK: All of them
 
     /// Returns every node's report about itself, or the reason why there is none.
-    func survey(timeout: Interval = .seconds(3)) async -> [ClusterSurvey.Answer] {
+    package func survey(timeout: Interval = .seconds(3)) async -> [Answer] {
         await each { node in
             if let door = doors.first(where: { $0.name == node.id }) {
-                return ClusterSurvey.Answer(node: node, report: door.report)
+                return Answer(node: node, report: door.report)
             }
             do {
-                return ClusterSurvey.Answer(node: node, report: try await status(of: node.id, timeout: timeout))
+                return Answer(node: node, report: try await status(of: node.id, timeout: timeout))
             } catch {
-                return ClusterSurvey.Answer(node: node, reason: AdminClient.explain(error))
+                return Answer(node: node, reason: AdminClient.explain(error))
             }
         }
     }
 
     /// Runs `body` for all nodes at the same time, and returns the results in the order of `nodes`.
-    func each<Answer: Sendable>(
-        _ body: @escaping @Sendable (ClusterConfiguration.Node) async -> Answer
-    ) async -> [Answer] {
-        await withTaskGroup(of: (Int, Answer).self) { group in
+    package func each<Value: Sendable>(
+        _ body: @escaping @Sendable (ClusterConfiguration.Node) async -> Value
+    ) async -> [Value] {
+        await withTaskGroup(of: (Int, Value).self) { group in
             let nodes = nodes
             for (index, node) in nodes.enumerated() { group.addTask { (index, await body(node)) } }
-            var answers: [(Int, Answer)] = []
+            var answers: [(Int, Value)] = []
             for await answer in group { answers.append(answer) }
             return answers.sorted { $0.0 < $1.0 }.map(\.1)
         }

@@ -11,7 +11,7 @@ package struct TLSIdentity: Equatable, Sendable {
     private var certificate = ""
     private var key = ""
 
-    init() {}
+    package init() {}
 
     /// Returns nil if requests to the admin port at `host` can do without TLS, and need no certificate.
     init?(_ admin: ClusterConfiguration.Admin, _ host: String) {

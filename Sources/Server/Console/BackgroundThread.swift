@@ -1,14 +1,14 @@
 import Glibc
 
 /// Runs blocking code on its own thread, because tasks must not block the cooperative thread pool.
-enum BackgroundThread {
+package enum BackgroundThread {
     private final class Work: Sendable {
         let body: @Sendable () -> Void
         init(_ body: @escaping @Sendable () -> Void) { self.body = body }
     }
 
     /// Runs `body` on a new thread, which ends with it.
-    static func detach(_ body: @escaping @Sendable () -> Void) {
+    package static func detach(_ body: @escaping @Sendable () -> Void) {
         var thread: pthread_t = 0
         let work = Unmanaged.passRetained(Work(body))
         let code = pthread_create(

@@ -2,10 +2,10 @@ import Glibc
 import LogStorage
 
 /// Creates and removes directory trees.
-enum DirectoryTree {
+package enum DirectoryTree {
     /// Why a directory cannot be used, and what to do about it.
-    struct Failure: Error, CustomStringConvertible {
-        let description: String
+    package struct Failure: Error, CustomStringConvertible {
+        package let description: String
 
         init(_ path: String, at place: String, _ code: Int32) {
             let advice =
@@ -23,14 +23,14 @@ enum DirectoryTree {
         }
     }
 
-    static var hasWorkingDirectory: Bool {
+    package static var hasWorkingDirectory: Bool {
         guard let path = getcwd(nil, 0) else { return false }
         free(path)
         return true
     }
 
     /// Creates `path` and its missing parents. Throws `Failure` if the directory cannot be written to.
-    static func make(_ path: String) throws(Failure) {
+    package static func make(_ path: String) throws(Failure) {
         var made = path.hasPrefix("/") ? "/" : ""
         for part in path.split(separator: "/") {
             let parent = made.isEmpty ? "." : made
@@ -49,7 +49,7 @@ enum DirectoryTree {
 
     /// Removes `path` and everything in it, if it is empty or looks like a node's data directory. Otherwise, returns
     /// false and removes nothing.
-    static func removeData(_ path: String) -> Bool {
+    package static func removeData(_ path: String) -> Bool {
         let disk = PosixDisk()
         guard let names = try? disk.list(path) else { return true }
         guard names.isEmpty || (names.contains("wal") && names.contains("meta")) else { return false }
@@ -57,7 +57,7 @@ enum DirectoryTree {
     }
 
     /// Removes `path` and everything in it. Returns false if something is left.
-    static func remove(_ path: String) -> Bool {
+    package static func remove(_ path: String) -> Bool {
         // Symbolic links are removed but never followed: unlink(2) fails only for directories.
         if unlink(path) == 0 || errno == ENOENT { return true }
         guard errno == EISDIR else { return false }

@@ -3,13 +3,13 @@ import Synchronization
 
 /// Delivers SIGINT and SIGTERM as a stream of signal numbers. The signal handler writes to a pipe, which a thread
 /// reads.
-enum Interrupts {
+package enum Interrupts {
     private static let pipeEnd = Atomic<Int32>(-1)
 
     /// Handles both signals for the rest of the process. Must be called only once.
     ///
     /// - Parameter includingHangup: handles SIGHUP too, unless it is ignored, as under `nohup`.
-    static func stream(includingHangup: Bool = false) -> AsyncStream<Int32> {
+    package static func stream(includingHangup: Bool = false) -> AsyncStream<Int32> {
         var ends: [Int32] = [-1, -1]
         precondition(pipe(&ends) == 0, "no descriptors left")
         for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }

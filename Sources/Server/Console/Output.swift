@@ -12,7 +12,7 @@ package enum Output {
     package static func error(_ text: String) { write(text + "\n", to: STDERR_FILENO) }
 
     /// Writes text as it is. If writing fails, because the reader has gone, the rest is dropped.
-    static func write(_ text: String, to descriptor: Int32) {
+    package static func write(_ text: String, to descriptor: Int32) {
         var text = text
         lock.withLock { _ in
             text.withUTF8 { bytes in
@@ -29,9 +29,9 @@ package enum Output {
 }
 
 /// Terminal colours (ECMA-48 SGR). Off if the output is not a terminal or NO_COLOR is set.
-struct Style: Sendable {
+package struct Style: Sendable {
     /// Foreground colours, which tell nodes apart, and text styles.
-    enum Ink: Int, Sendable {
+    package enum Ink: Int, Sendable {
         case red = 31
         case green = 32
         case yellow = 33
@@ -42,16 +42,16 @@ struct Style: Sendable {
         case bold = 1
     }
 
-    let isOn: Bool
+    package let isOn: Bool
 
     /// Decides whether to use colours on `descriptor`, as described at https://no-color.org.
-    init(for descriptor: Int32) {
+    package init(for descriptor: Int32) {
         let mute = ProcessEnvironment.all["NO_COLOR"].map { !$0.isEmpty } ?? false
         isOn = isatty(descriptor) == 1 && !mute
     }
 
-    func paint(_ text: String, _ ink: Ink) -> String { isOn ? "\u{1b}[\(ink.rawValue)m\(text)\u{1b}[0m" : text }
+    package func paint(_ text: String, _ ink: Ink) -> String { isOn ? "\u{1b}[\(ink.rawValue)m\(text)\u{1b}[0m" : text }
 
     /// The colour of the node with this index.
-    static func ink(ofNode index: Int) -> Ink { [.cyan, .magenta, .yellow, .green, .blue][index % 5] }
+    package static func ink(ofNode index: Int) -> Ink { [.cyan, .magenta, .yellow, .green, .blue][index % 5] }
 }

@@ -2,19 +2,19 @@ import Glibc
 import Locks
 
 /// Standard output with scrolling lines and, on a terminal, a footer that stays below them.
-final class Terminal: Sendable {
+package final class Terminal: Sendable {
     /// True if the output is a terminal and has a footer.
-    let isInteractive: Bool
-    let style: Style
+    package let isInteractive: Bool
+    package let style: Style
     private let footer = Lock<[String]>([])
 
-    init(interactive: Bool = true) {
+    package init(interactive: Bool = true) {
         isInteractive = interactive && isatty(STDOUT_FILENO) == 1
         style = Style(for: STDOUT_FILENO)
     }
 
     /// Prints a line above the footer.
-    func line(_ text: String = "") {
+    package func line(_ text: String = "") {
         footer.withLock { lines in
             Output.write(Terminal.erase(lines.count) + text + "\n" + Terminal.draw(lines), to: STDOUT_FILENO)
         }
@@ -22,7 +22,7 @@ final class Terminal: Sendable {
 
     /// Replaces the footer. Does nothing if the output is not a terminal. Lines must fit the width of the terminal,
     /// because a wrapped line could not be erased.
-    func setFooter(_ lines: [String]) {
+    package func setFooter(_ lines: [String]) {
         guard isInteractive else { return }
         footer.withLock { current in
             Output.write(Terminal.erase(current.count) + Terminal.draw(lines), to: STDOUT_FILENO)
@@ -35,7 +35,7 @@ final class Terminal: Sendable {
     private static func draw(_ lines: [String]) -> String { lines.map { $0 + "\n" }.joined() }
 
     /// The width of the terminal, or 100 if it is unknown.
-    static var columns: Int {
+    package static var columns: Int {
         var size = winsize()
         guard ioctl(STDOUT_FILENO, UInt(TIOCGWINSZ), &size) == 0, size.ws_col > 0 else { return 100 }
         return Int(size.ws_col)
@@ -43,9 +43,9 @@ final class Terminal: Sendable {
 }
 
 /// Formats text in columns.
-enum TextTable {
+package enum TextTable {
     /// Pads all cells to the width of their column. The columns in `right` are aligned to the right.
-    static func format(_ rows: [[String]], right: Set<Int> = []) -> [String] {
+    package static func format(_ rows: [[String]], right: Set<Int> = []) -> [String] {
         var widths: [Int] = []
         for row in rows {
             for (column, cell) in row.enumerated() {

@@ -1,4 +1,5 @@
 import Admin
+import BackupEngine
 import Broker
 import ClusterConfiguration
 import EventLoops
@@ -70,8 +71,8 @@ extension NodeService {
             log: node.writer,
             leadership: shards.leadership,
             control: NodeControl(members: members, records: node.records, inboxes: inboxes, report: report),
-            backup: NodeBackup(node, relay),
-            takeover: TakeoverRun(node, report),
+            backup: NodeBackup(NodeBackupHost(node: node, relay: relay)),
+            takeover: takeoverRoute(node, report),
             gossip: gossip,
             relay: relay
         )

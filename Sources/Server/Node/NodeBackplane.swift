@@ -1,4 +1,5 @@
 import Admin
+import BackupEngine
 import LogStorage
 
 /// What serves a node's hubs (the brokers of a cluster, or Redis), as seen by the client listeners and the admin port.
@@ -18,7 +19,7 @@ struct NodeBackplane: Sendable {
     var leadership: NodeDrain.Leadership?
     var control: NodeControl?
     var backup: NodeBackup?
-    var takeover: TakeoverRun?
+    var takeover: (@Sendable (_ begins: Bool) async -> TakeoverReport)?
 
     // Nil unless the node has peers.
     var gossip: NodeGossip?

@@ -1,6 +1,8 @@
 import Admin
+import AdminClient
 import ArgumentParser
 import ClusterConfiguration
+import Console
 import Primitives
 
 /// Sends requests that concern the whole cluster to any node that answers.

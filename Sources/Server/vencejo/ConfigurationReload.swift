@@ -1,5 +1,6 @@
 import Admin
 import ClusterConfiguration
+import Console
 import Logging
 import Node
 import Synchronization

@@ -1,7 +1,8 @@
+import BackupEngine
 import BackupFormat
+import Console
 import Glibc
 import LogStorage
-import Node
 import Primitives
 
 /// A directory with backups, as one run of a command sees it. Each file is verified at most once.

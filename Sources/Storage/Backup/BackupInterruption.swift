@@ -1,13 +1,16 @@
+import Console
 import Glibc
 import Locks
 
 /// Cleans up when a backup or restore is interrupted, and then ends the process.
-final class BackupInterruption: Sendable {
+package final class BackupInterruption: Sendable {
     private let cleanUp = Lock<(@Sendable () async -> Void)?>(nil)
     private let isInterrupted = Lock(false)
 
+    package init() {}
+
     /// Handles SIGINT, SIGTERM and SIGHUP from now on. Call it once.
-    func watch() {
+    package func watch() {
         let signals = Interrupts.stream(includingHangup: true)
         Task {
             for await number in signals {
@@ -20,7 +23,7 @@ final class BackupInterruption: Sendable {
     }
 
     /// Does not return after an interruption. Call it before reporting an error that the cleanup may have caused.
-    func awaitExit() async { while isInterrupted.withLock({ $0 }) { try? await Task.sleep(for: .seconds(1)) } }
+    package func awaitExit() async { while isInterrupted.withLock({ $0 }) { try? await Task.sleep(for: .seconds(1)) } }
 
-    func note(_ body: @escaping @Sendable () async -> Void) { cleanUp.withLock { $0 = body } }
+    package func note(_ body: @escaping @Sendable () async -> Void) { cleanUp.withLock { $0 = body } }
 }

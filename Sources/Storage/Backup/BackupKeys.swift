@@ -1,8 +1,9 @@
+import BackupEngine
 import BackupFormat
-import Node
+import Console
 
 /// The operator's demands on encryption, and the reading of backups under them.
-struct BackupKeys: Sendable {
+package struct BackupKeys: Sendable {
     var key: BackupKey?
     /// Backups that are not encrypted are refused.
     var isRequired = false
@@ -11,7 +12,8 @@ struct BackupKeys: Sendable {
     ///
     /// - Parameter what: the label of the progress line.
     @discardableResult
-    func read(_ path: String, _ what: String, _ body: (BackupPiece) throws -> Void = { _ in }) throws -> VerifiedBackup
+    package func read(_ path: String, _ what: String, _ body: (BackupPiece) throws -> Void = { _ in }) throws
+        -> VerifiedBackup
     {
         let source = try BackupSource(path)
         let verifier = try BackupVerifier()

@@ -1,3 +1,4 @@
+import Console
 import EventLoops
 import Glibc
 import LogStorage
@@ -6,17 +7,21 @@ import LogStorage
 ///
 /// The command writes it, not a node: only the command knows whether the backup has arrived, and a node that cannot be
 /// reached would never hear of the failure.
-struct BackupMetrics {
+package struct BackupMetrics {
     /// What is run. It is part of the metrics' names.
-    enum Job: String {
+    package enum Job: String {
         case backup, drill
     }
 
     /// What a successful run has measured.
-    struct Figure {
+    package struct Figure {
         var name: String
         var help: String
         var value: Double
+
+        package init(name: String, help: String, value: Double) {
+            (self.name, self.help, self.value) = (name, help, value)
+        }
     }
 
     private static let largestFile = 64 << 10
@@ -25,15 +30,17 @@ struct BackupMetrics {
     let job: Job
     let cluster: String
 
+    package init(path: String, job: Job, cluster: String) { (self.path, self.job, self.cluster) = (path, job, cluster) }
+
     private var prefix: String { "vencejo_\(job.rawValue)_" }
 
     /// Returns false if the file cannot be written.
-    func noteSuccess(_ figures: [Figure]) -> Bool {
+    package func noteSuccess(_ figures: [Figure]) -> Bool {
         write(outcome(hasFailed: false) + lines(success(at: BackupMetrics.now)) + figures.flatMap(lines))
     }
 
     /// Keeps what the file says of the last success, which may have been another process's.
-    func noteFailure() {
+    package func noteFailure() {
         let bytes = (try? PosixDisk().contents(of: path, limit: BackupMetrics.largestFile)) ?? []
         let former = String(decoding: bytes, as: UTF8.self).split(separator: "\n").map(String.init).filter { line in
             let name = line.split(separator: " ").dropFirst(line.hasPrefix("#") ? 2 : 0).first ?? ""

@@ -1,12 +1,13 @@
 import Admin
+import AdminClient
+import BackupEngine
 import BackupFormat
 import ClusterConfiguration
 import EventLoops
-import Node
 import Primitives
 
 /// The requests of a backup to the nodes of one cluster. `NodeBackup` answers them.
-struct BackupNodes: Sendable {
+package struct BackupNodes: Sendable {
     /// A node's copy of a file cannot be used.
     struct BadCopy: Error, CustomStringConvertible {
         var node: String
@@ -42,7 +43,7 @@ struct BackupNodes: Sendable {
     }
 
     /// Says why no admin port can be used.
-    static func silence(of cluster: ClusterAdmin) async -> BackupFailure {
+    package static func silence(of cluster: ClusterAdmin) async -> BackupFailure {
         let reasons = await cluster.survey().map { "\($0.node.id): \($0.reason)" }
         let advice = ClusterAdmin.advice(cluster.configuration, reasons).map { ". \($0)" } ?? ""
         return BackupFailure("no admin port can be used: \(reasons.joined(separator: "; "))\(advice)")

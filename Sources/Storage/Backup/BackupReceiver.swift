@@ -1,4 +1,5 @@
 import CPosixShims
+import Console
 import Glibc
 
 /// The shell command of `--to-command`, which reads a backup from its standard input.
@@ -58,7 +59,7 @@ struct BackupReceiver: Sendable {
         while waitpid(pid, &status, 0) < 0 {
             guard errno == EINTR else { throw BackupFailure("the command", errno) }
         }
-        guard status == 0 else { throw BackupFailure("the command ended with \(BackupReceiver.exit(status))") }
+        guard status == 0 else { throw BackupFailure("the command ended with \(Self.describe(status))") }
     }
 
     /// Says why the command has closed its input before the end of the backup. It takes the place of `finish`.
@@ -66,7 +67,7 @@ struct BackupReceiver: Sendable {
         let status = awaitEnd()
         if status == nil { stop() }
         close(descriptor)
-        let how = status.map { "ended with \(BackupReceiver.exit($0))" } ?? "closed its input"
+        let how = status.map { "ended with \(Self.describe($0))" } ?? "closed its input"
         return BackupFailure("the command \(how) before it had read the whole backup")
     }
 
@@ -89,7 +90,9 @@ struct BackupReceiver: Sendable {
         return nil
     }
 
-    private static func exit(_ status: Int32) -> ChildProcess.Exit {
-        status & 0x7f == 0 ? .code(status >> 8 & 0xff) : .signal(status & 0x7f)
+    private static func describe(_ status: Int32) -> String {
+        let signal = status & 0x7f
+        return signal == 0
+            ? "exit code \(status >> 8 & 0xff)" : "signal \(signal) (\(String(cString: strsignal(signal))))"
     }
 }

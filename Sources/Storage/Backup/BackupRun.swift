@@ -1,6 +1,7 @@
+import BackupEngine
 import BackupFormat
+import Console
 import EventLoops
-import Node
 import Primitives
 import SystemOpenSSL
 
@@ -45,7 +46,7 @@ struct BackupRun {
     static func announceFull(because reason: String) { Output.error("vencejo: taking a full backup: \(reason)") }
 
     /// - Parameter open: makes the target. Called when everything else is ready.
-    mutating func run(_ open: (BackupHeader) throws -> BackupTarget) async throws -> Outcome {
+    mutating func run(version: String, _ open: (BackupHeader) throws -> BackupTarget) async throws -> Outcome {
         let began = MonotonicClock.now()
         var missing: [GroupID] = []
         for _ in 0..<BackupRun.attempts {
@@ -58,7 +59,7 @@ struct BackupRun {
                 missing = plan.missing
                 if missing.isEmpty {
                     await nodes.close(id, except: Set(plan.parts.map(\.node)))
-                    var header = BackupHeader(id: id, since: last?.header.id, program: NodeReport.version, cut: cut)
+                    var header = BackupHeader(id: id, since: last?.header.id, program: version, cut: cut)
                     (header.clusterID, header.sinceTime) = (nodes.clusterID, last?.header.cut.time)
                     header.site = nodes.site
                     let files = try await write(plan, header, to: try open(header))

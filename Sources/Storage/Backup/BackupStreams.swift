@@ -1,15 +1,15 @@
-import ArgumentParser
+import BackupEngine
+import Console
 import Glibc
 import Locks
-import Node
 
 /// Why a backup cannot be written or read.
-struct BackupFailure: Error, CustomStringConvertible {
-    let description: String
+package struct BackupFailure: Error, CustomStringConvertible {
+    package let description: String
 
-    init(_ description: String) { self.description = description }
+    package init(_ description: String) { self.description = description }
 
-    init(_ path: String, _ code: Int32) {
+    package init(_ path: String, _ code: Int32) {
         description = "\(path): \(String(cString: strerror(code)))"
     }
 }
@@ -136,54 +136,6 @@ final class BackupSource {
             position += count
             return count == chunk.count ? chunk : Array(chunk[..<count])
         }
-    }
-}
-
-/// The key of encrypted backups. It never stands in a command line, which all users of a machine can read.
-struct BackupKeyOptions: ParsableArguments {
-    static let variable = "VENCEJO_BACKUP_KEY"
-
-    @Option(
-        name: .long,
-        help: ArgumentHelp(
-            "The file with the key of encrypted backups, as `openssl rand -base64 32` makes it. Default: "
-                + "$VENCEJO_BACKUP_KEY, else not encrypted.",
-            valueName: "f"
-        )
-    )
-    var keyFile: String?
-
-    @Flag(name: .long, help: "Fail without a key, and refuse backups that are not encrypted.")
-    var requireEncryption = false
-
-    func load() throws -> BackupKeys {
-        let key = try key()
-        guard key != nil || !requireEncryption else {
-            throw BackupFailure("--require-encryption needs --key-file or $\(BackupKeyOptions.variable)")
-        }
-        return BackupKeys(key: key, isRequired: requireEncryption)
-    }
-
-    private func key() throws -> BackupKey? {
-        let text: [UInt8]
-        if let keyFile {
-            do {
-                // Not by `PosixDisk`, which opens files for writing, too: a key is often read-only.
-                text = try BackupSource(keyFile).next()
-            } catch {
-                throw BackupFailure("the key cannot be read: \(error)")
-            }
-        } else if let value = ProcessEnvironment.all[BackupKeyOptions.variable] {
-            text = Array(value.utf8)
-        } else {
-            return nil
-        }
-        guard let key = BackupKey(text) else {
-            throw BackupFailure(
-                "\(keyFile ?? "$" + BackupKeyOptions.variable) is no key: make one with openssl rand -base64 32"
-            )
-        }
-        return key
     }
 }
 

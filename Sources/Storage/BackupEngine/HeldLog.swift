@@ -7,7 +7,7 @@ import Logging
 import Primitives
 
 /// The shell of `LogHold`: replicas drop their logs through it. Can be called from any thread.
-final class HeldLog: Sendable {
+package final class HeldLog: Sendable {
     private static let file = "backup-hold"
 
     /// Drops are queued under this lock, so that none can follow the replacement of its group's log.
@@ -20,25 +20,25 @@ final class HeldLog: Sendable {
     private let logger: Logger
 
     /// Without a readable file, the log is held from the next backup on.
-    static func load(from store: LogStore<PosixDisk>, _ configuration: ClusterConfiguration) -> LogHold {
+    package static func load(from store: LogStore<PosixDisk>, _ configuration: ClusterConfiguration) -> LogHold {
         let lifetime = configuration.log.backupHoldSize == 0 ? 0 : configuration.log.backupHoldTime.milliseconds
         return (try? LogHold(lifetime: lifetime, decoding: store.readMeta(file) ?? [])) ?? LogHold(lifetime: lifetime)
     }
 
-    init(_ hold: LogHold, _ setup: NodeSetup, _ writer: LogWriter) {
+    package init(_ hold: LogHold, _ configuration: ClusterConfiguration, _ writer: LogWriter, _ logger: Logger) {
         self.hold = RankedLock(.registry, hold)
         self.writer = writer
-        budget = setup.configuration.log.backupHoldSize
-        reserve = max(2 * setup.configuration.log.minFreeDisk, 64 << 20)
-        logger = setup.logger
+        budget = configuration.log.backupHoldSize
+        reserve = max(2 * configuration.log.minFreeDisk, 64 << 20)
+        self.logger = logger
     }
 
-    func drop(_ group: GroupID, below: LogIndex) {
+    package func drop(_ group: GroupID, below: LogIndex) {
         hold.withLock { if let drop = $0.request(group, below: below, at: WallClock.now()) { carryOut([drop]) } }
     }
 
     /// Call this before the group's log is replaced or discarded.
-    func forget(_ group: GroupID) { hold.withLock { $0.forget(group) } }
+    package func forget(_ group: GroupID) { hold.withLock { $0.forget(group) } }
 
     func beginCut(behind commits: [GroupID: LogIndex]) {
         hold.withLock { $0.beginCut(behind: commits, at: WallClock.now()) }
@@ -57,10 +57,10 @@ final class HeldLog: Sendable {
     func trim(_ copy: inout Checkpoint.Group) { hold.withLock { $0.trim(&copy) } }
 
     /// Once a second, drops what no backup needs any more, and what exceeds the budget.
-    func tick(_ now: Instant, _ disk: DiskWatch) {
+    package func tick(_ now: Instant, freeBytes: @autoclosure () -> UInt64) {
         guard nextReview.withLock({ $0 <= now }) else { return }
         nextReview.withLock { $0 = now + .seconds(1) }
-        let free = Int(min(disk.free, 1 << 60))
+        let free = Int(min(freeBytes(), 1 << 60))
         let released = hold.withLock { hold in
             carryOut(hold.review(at: WallClock.now()))
             let sizes = Dictionary(

@@ -19,7 +19,7 @@ import Primitives
 /// | `GET /backup/read?id=&group=&incarnation=&file=&offset=` | up to 1 MiB of the file |
 /// | `POST /backup/close?id=[&stored=]` | nothing. `stored` names the `LogHold.Kind` of a backup that is complete. |
 /// | `POST /backup/inventory?horizon=` | `StateInventory`, only on the node of a drill |
-final class NodeBackup: Sendable {
+package final class NodeBackup: Sendable {
     private struct Held {
         var checkpoint: Result<Checkpoint, StorageError>?
         var lastUse = MonotonicClock.now()
@@ -34,19 +34,16 @@ final class NodeBackup: Sendable {
     /// The first feature level whose programs know these requests, and the control group's `mark`.
     private static let featureLevel: UInt16 = FeatureLevel.backup
 
-    private let node: NodeRuntime
-    /// Nil if the node has no peers.
-    private let relay: AdminRelay?
+    private let node: any BackupHost
     private let held = Lock<[UInt64: Held]>([:])
 
-    var rooms: RestoreCalls { RestoreCalls(inboxes: node.inboxes) }
+    package var rooms: RestoreCalls { RestoreCalls(node: node) }
 
     /// In the data directory, because files can only be linked within a file system.
-    private var folder: String { node.setup.own.dataDirectory + "/backup" }
+    private var folder: String { node.own.dataDirectory + "/backup" }
 
-    init(_ node: NodeRuntime, _ relay: AdminRelay?) {
+    package init(_ node: any BackupHost) {
         self.node = node
-        self.relay = relay
         // What an earlier process has left.
         let left = (try? PosixDisk().list(folder)) ?? []
         guard !left.isEmpty else { return }
@@ -57,9 +54,9 @@ final class NodeBackup: Sendable {
         )
     }
 
-    func answer(_ operation: String, _ parameters: [String: String]) async -> Result<[UInt8], BackupRefusal> {
+    package func answer(_ operation: String, _ parameters: [String: String]) async -> Result<[UInt8], BackupRefusal> {
         if operation == "cut" { return await cut() }
-        if operation == "inventory", node.setup.showsBackup {
+        if operation == "inventory", node.showsBackup {
             return .success(await inventory(horizon: parameters["horizon"].flatMap { Timestamp($0) } ?? 0).encoded())
         }
         guard let id = parameters["id"].flatMap({ UInt64($0) }) else { return refuse(400, "which backup? id=…") }
@@ -67,7 +64,7 @@ final class NodeBackup: Sendable {
         case "hold":
             let commits = await onShards { $0.hold(for: id) ? $0.commits : nil }
             guard commits.allSatisfy({ $0 != nil }) else { return refuse(409, "another backup is making its cut") }
-            node.storage.heldLog.beginCut(behind: NodeBackup.byGroup(commits.flatMap { $0 ?? [] }))
+            node.heldLog.beginCut(behind: NodeBackup.byGroup(commits.flatMap { $0 ?? [] }))
             return .success([])
         case "mark": return await mark(id)
         case "release":
@@ -77,7 +74,7 @@ final class NodeBackup: Sendable {
         case "read": return await read(id, parameters)
         case "close":
             if let kind = parameters["stored"].flatMap(LogHold.Kind.init(rawValue:)) {
-                node.storage.heldLog.noteStored(kind)
+                node.heldLog.noteStored(kind)
             }
             close(id)
             return .success([])
@@ -100,11 +97,11 @@ final class NodeBackup: Sendable {
 
     /// Asks every shard's broker, at the same time.
     private func onShards<T: Sendable>(_ body: @escaping @Sendable (Broker) -> T) async -> [T] {
-        await withTaskGroup(of: T.self) { [inboxes = node.inboxes] group in
-            for shard in inboxes.indices {
+        await withTaskGroup(of: T.self) { [node] group in
+            for shard in node.shards {
                 group.addTask {
                     await withCheckedContinuation { continuation in
-                        inboxes.post(.call { continuation.resume(returning: body($0.broker)) }, to: shard)
+                        node.run(onShard: shard) { broker, _ in continuation.resume(returning: body(broker)) }
                     }
                 }
             }
@@ -142,7 +139,7 @@ final class NodeBackup: Sendable {
     private func tryCut(_ level: UInt16) async -> Result<ClusterCut, BackupRefusal> {
         let id = UInt64.random(in: 1...UInt64.max)
         let began = MonotonicClock.now()
-        let holding = await ask("hold", id, node.members.list.nodes.map(\.name))
+        let holding = await ask("hold", id, node.members)
         defer { Task { await ask("release", id, holding.map(\.node)) } }
         let marks = await ask("mark", id, holding.map(\.node))
         // The control group is not held back, so nobody may have gone on before it was cut.
@@ -189,10 +186,9 @@ final class NodeBackup: Sendable {
         await withTaskGroup(of: (String, [UInt8]?).self) { group in
             for name in names {
                 group.addTask { [self] in
-                    if name == node.name { return (name, try? await answer(operation, ["id": "\(id)"]).get()) }
+                    if name == node.own.id { return (name, try? await answer(operation, ["id": "\(id)"]).get()) }
                     let request = AdminRequest(isPost: true, target: "/backup/\(operation)?id=\(id)")
-                    let reply = await relay?.pass(request, to: name, within: NodeBackup.stepTime)
-                    return (name, reply?.status == 200 && reply?.node == name ? reply?.body : nil)
+                    return (name, await node.send(request, to: name, timeout: NodeBackup.stepTime))
                 }
             }
             var answers: [(node: String, body: [UInt8])] = []
@@ -253,7 +249,7 @@ final class NodeBackup: Sendable {
                     guard let commit = known[group.group] else { return nil }
                     var group = group
                     group.commit = commit
-                    if !withHeldLog { node.storage.heldLog.trim(&group) }
+                    if !withHeldLog { node.heldLog.trim(&group) }
                     return group
                 }
             )

@@ -1,8 +1,8 @@
 import BackupFormat
 import Broker
 import ClusterConfiguration
+import Console
 import EventLoops
-import Glibc
 import Keys
 import LogFormat
 import LogStorage
@@ -62,10 +62,9 @@ package final class NodeRestore {
     }
 
     private let configuration: ClusterConfiguration
-    private let own: ClusterConfiguration.Node
     private let until: Timestamp?
     private let disk = PosixDisk()
-    private let target: NewDirectory
+    private let target: any RestoreDirectory
     private var headers: [BackupHeader] = []
     /// What restores each group: one part that has it whole, and those that continue it.
     private var parts: [GroupID: [Part]] = [:]
@@ -81,19 +80,19 @@ package final class NodeRestore {
     /// Throws if the node's data directory is not empty. It must exist.
     ///
     /// - Parameter until: leaves out what was written later. Nil: everything in the backups.
-    package init(configuration: ClusterConfiguration, node name: String, until: Timestamp?) throws {
-        guard let own = configuration.node(id: name) else {
-            throw NodeError.unknownNode(name, known: configuration.nodes.map(\.id))
-        }
+    package init(
+        configuration: ClusterConfiguration,
+        until: Timestamp?,
+        into directory: () throws -> any RestoreDirectory
+    ) throws {
         guard configuration.mode != .redis else {
             throw RestoreRefusal(
                 "a node in Redis mode keeps no data: cluster.backplane must be \"cluster\""
             )
         }
         self.configuration = configuration
-        self.own = own
         self.until = until
-        target = try NewDirectory(own.dataDirectory)
+        target = try directory()
     }
 
     /// Removes what was written, so that the directory is empty again.
@@ -200,7 +199,7 @@ package final class NodeRestore {
         for cut in last.cut.groups where !settled.contains(cut.group) && parts[cut.group]?.last?.content.cut != cut {
             throw RestoreRefusal("the backup has no \(cut.group)")
         }
-        let store = try openLog()
+        let store = try target.openLog()
         let logs = RestoredLogs(store, last.cut)
         var hasOlder = false
         for cut in last.cut.groups {
@@ -247,7 +246,7 @@ package final class NodeRestore {
     /// Adds the entries with which the new cluster begins, and the files that make the directory a node's. Returns the
     /// cluster's identity.
     private func begin(_ store: LogStore<PosixDisk>, _ cut: ClusterCut, counting stock: inout Stock) throws -> String {
-        let node = try ClusterNode(own, NodeIdentity.load(from: store).node)
+        let node = try target.member(in: store)
         let controlEnd = ends[.control] ?? 0
         let snapshot = try store.newestSnapshot(group: .control)
         var entries: [Entry] = []
@@ -272,12 +271,7 @@ package final class NodeRestore {
             items.append(LogItem(group: item.group, hardState: item.hardState, entries: item.entries))
         }
         try store.append(items)
-        return try cluster.begin(in: store, after: controlEnd)
-    }
-
-    private func openLog() throws -> LogStore<PosixDisk> {
-        let settings = LogSettings(configuration)
-        return try LogStore.open(disk: disk, directory: target.path, settings: settings, seed: SecureRandom.number()).0
+        return try target.found(cluster, in: store, after: controlEnd)
     }
 
     // MARK: What there is
@@ -307,7 +301,7 @@ package final class NodeRestore {
     /// Shows the rooms as they were at the restored moment. Call this after `finish`, and before a node is started.
     package func forEachPartitionOfRooms(_ body: (PartitionState, RestoredLogs) async throws -> Void) async throws {
         guard let cut = headers.last?.cut else { return }
-        let store = try openLog()
+        let store = try target.openLog()
         let logs = RestoredLogs(store, cut)
         for (group, end) in ends.sorted(by: { $0.key < $1.key }) {
             guard let partition = group.partition, logs.hasRooms(partition),
@@ -316,39 +310,5 @@ package final class NodeRestore {
             try await body(state, logs)
         }
         try store.close()
-    }
-}
-
-/// Formats and parses times in UTC (RFC 3339).
-package enum UTCText {
-    /// Such as `2026-12-22T20:00:00Z`, from milliseconds since 1970.
-    package static func of(_ time: Timestamp) -> String {
-        var seconds = time_t(time / 1000)
-        var parts = tm()
-        gmtime_r(&seconds, &parts)
-        var text = [CChar](repeating: 0, count: 32)
-        strftime(&text, text.count, "%Y-%m-%dT%H:%M:%SZ", &parts)
-        return String(decoding: text.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
-    }
-
-    /// Returns nil if the text is not a time in UTC. Seconds may be left out.
-    package static func parse(_ text: String) -> Timestamp? {
-        let halves = text.split(separator: "T", omittingEmptySubsequences: false)
-        guard halves.count == 2, halves[1].hasSuffix("Z") else { return nil }
-        let date = halves[0].split(separator: "-", omittingEmptySubsequences: false).map { Int32($0) }
-        let clock = halves[1].dropLast().split(separator: ":", omittingEmptySubsequences: false).map {
-            Int32($0)
-        }
-        guard date.count == 3, (2...3).contains(clock.count), let year = date[0], let month = date[1],
-            let day = date[2], let hour = clock[0], let minute = clock[1],
-            let second = clock.count == 3 ? clock[2] : 0, (1970...9999).contains(year),
-            (1...12).contains(month),
-            (1...31).contains(day), (0...23).contains(hour), (0...59).contains(minute),
-            (0...60).contains(second)
-        else { return nil }
-        var parts = tm()
-        (parts.tm_year, parts.tm_mon, parts.tm_mday) = (year - 1900, month - 1, day)
-        (parts.tm_hour, parts.tm_min, parts.tm_sec) = (hour, minute, second)
-        return Timestamp(timegm(&parts)) * 1000
     }
 }

@@ -2,7 +2,7 @@ import Hubs
 
 /// Requests that a node makes to a shard's hub for an operator, outside the rights and rate limits of clients. Confined
 /// to the shard's loop.
-final class OperatorRequests {
+package final class OperatorRequests {
     private struct Batch {
         var answers: [EdgeDirective?]
         var missing: Int
@@ -10,6 +10,8 @@ final class OperatorRequests {
     }
 
     private var batches: [SessionID: Batch] = [:]
+
+    package init() {}
 
     /// Calls `request` with the tokens of the commands `0..<count`. `done` gets the answers in that order, or nil if
     /// the hub has no free session.
@@ -20,7 +22,7 @@ final class OperatorRequests {
         for command in 0..<UInt64(count) { request(RequestToken(session: session, command: command)) }
     }
 
-    func handle(_ directives: [EdgeDirective], _ hub: Hub) {
+    package func handle(_ directives: [EdgeDirective], _ hub: Hub) {
         guard !batches.isEmpty else { return }
         for directive in directives {
             switch directive {

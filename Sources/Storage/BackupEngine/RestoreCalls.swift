@@ -7,18 +7,18 @@ import Rooms
 
 /// Answers `POST /backup/rooms`, through which `vencejo restore` reads and writes rooms. After status 503, the call may
 /// be repeated; 409 means that the room will not take it.
-struct RestoreCalls: Sendable {
+package struct RestoreCalls: Sendable {
     private typealias Outcome = Result<[UInt8], BackupRefusal>
 
-    let inboxes: ShardInboxes
+    let node: any BackupHost
 
-    func answer(_ body: [UInt8]) async -> Result<[UInt8], BackupRefusal> {
+    package func answer(_ body: [UInt8]) async -> Result<[UInt8], BackupRefusal> {
         let call: RestoreCall
         do { call = try RestoreCall(decoding: body) } catch {
             return RestoreCalls.refuse(400, "this is no call of vencejo restore: \(error)")
         }
         return await withCheckedContinuation { continuation in
-            inboxes.post(.call { RestoreCalls.ask(call, $0) { continuation.resume(returning: $0) } }, to: 0)
+            node.run(onShard: 0) { RestoreCalls.ask(call, $0, $1) { continuation.resume(returning: $0) } }
         }
     }
 
@@ -26,13 +26,18 @@ struct RestoreCalls: Sendable {
         .failure(BackupRefusal(status: status, reason: reason))
     }
 
-    private static func ask(_ call: RestoreCall, _ runtime: ShardRuntime, _ done: @escaping (Outcome) -> Void) {
-        let hub = runtime.broker.hub
+    private static func ask(
+        _ call: RestoreCall,
+        _ broker: Broker,
+        _ requests: OperatorRequests,
+        _ done: @escaping (Outcome) -> Void
+    ) {
+        let hub = broker.hub
         guard hub.acceptsOperations else { return done(refusal(.operationsUnsupported)) }
         // Members with older programs could not read who has written something.
-        let keepsAuthors = runtime.broker.featureLevel >= FeatureLevel.messageIdentity
+        let keepsAuthors = broker.featureLevel >= FeatureLevel.messageIdentity
         func send(_ count: Int, _ request: (RequestToken) -> Void) {
-            runtime.operatorRequests.ask(hub, count: count, request) { answers in
+            requests.ask(hub, count: count, request) { answers in
                 done(answers.map { outcome(of: $0, hub) } ?? refusal(.busy))
             }
         }

@@ -1,5 +1,6 @@
 import BackupFormat
 import Broker
+import Console
 import Keys
 import LogStorage
 import Primitives
@@ -22,10 +23,14 @@ package struct RestoredLogs: Sendable {
         var next = first
         while next <= last {
             let entries = try store.read(group: group, from: next, upTo: last, maxBytes: RestoredLogs.readBytes)
-            guard !entries.isEmpty else { throw NodeError.shortLog(group: group, entry: next) }
+            guard !entries.isEmpty else { throw missingEntry(of: group, at: next) }
             for entry in entries { guard try body(entry) else { return } }
             next += LogIndex(entries.count)
         }
+    }
+
+    private func missingEntry(of group: GroupID, at index: LogIndex) -> RestoreRefusal {
+        RestoreRefusal("entry \(index) is missing from the log of \(group): see `vencejo log check`")
     }
 
     func hasRooms(_ partition: PartitionID) -> Bool { Int(partition.rawValue) < cut.partitions }
@@ -65,7 +70,7 @@ package struct RestoredLogs: Sendable {
         case .log(var scan):
             let group = GroupID(partition: state.partition)
             while !scan.isComplete {
-                guard scan.index <= state.applied else { throw NodeError.shortLog(group: group, entry: scan.index) }
+                guard scan.index <= state.applied else { throw missingEntry(of: group, at: scan.index) }
                 try readEntries(of: group, scan.index, min(scan.furthest, state.applied)) { entry in
                     while !scan.isComplete, entry.index == scan.index { try scan.consume(entry) }
                     return !scan.isComplete && scan.index == entry.index + 1

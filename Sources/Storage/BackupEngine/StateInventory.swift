@@ -38,7 +38,7 @@ package struct StateInventory: Sendable {
                 // Every partition has all libraries.
                 tally.count = max(count, tally.count - count)
             case .users, .revocations:
-                for (name, value) in records?.rows(kind == .users ? NodeRecords.users : NodeRecords.revoked) ?? [:] {
+                for (name, value) in records?.rows(kind == .users ? RecordPrefix.users : RecordPrefix.revoked) ?? [:] {
                     tally.add(1) { writer in for part in [name, value] { writer.writeBytes(part) } }
                 }
             }

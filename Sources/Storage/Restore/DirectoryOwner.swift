@@ -1,16 +1,17 @@
+import Backup
 import Glibc
 import LogStorage
 
 /// Hands a data directory that root has prepared to the user of the service: the owner of that directory, or of the
 /// nearest one above it that existed before.
-struct DirectoryOwner {
+package struct DirectoryOwner {
     private let base: String
     /// The first directory below `base` that is new. Nil if `base` is the data directory.
     private let created: String?
     private var owner = stat()
 
     /// Call this before the directory is made. Nil unless the process runs as root.
-    init?(of path: String) {
+    package init?(of path: String) {
         guard geteuid() == 0 else { return nil }
         var (base, rest) = (path.hasPrefix("/") ? "/" : "./", path.split(separator: "/")[...])
         while let name = rest.first, access(base + name, F_OK) == 0 { base += rest.removeFirst() + "/" }
@@ -19,7 +20,7 @@ struct DirectoryOwner {
     }
 
     /// Returns a line that tells the operator who owns the files.
-    func handOver() -> String {
+    package func handOver() -> String {
         let top = base + (created ?? "")
         guard owner.st_uid != 0 else {
             return "The files belong to root. If the node runs as another user, first: chown -R USER: \(top)"

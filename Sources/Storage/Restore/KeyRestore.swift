@@ -1,6 +1,6 @@
-import ClusterConfiguration
-import Glibc
-import Node
+import Backup
+import Console
+import Import
 import Primitives
 import RESP
 
@@ -100,19 +100,6 @@ struct KeyRestore: Sendable {
                 continue
             }
             if error.hasPrefix("BUSYKEY") { outcome.kept += 1 } else { outcome.noteFailure(error) }
-        }
-    }
-}
-
-extension RedisEndpoint {
-    /// The ports for Redis clients, in the order of the nodes.
-    static func all(of configuration: ClusterConfiguration) -> [RedisEndpoint] {
-        configuration.nodes.filter { $0.respPort != 0 }.map { node in
-            var url = RedisURL()
-            (url.host, url.port) = (node.host, node.respPort)
-            url.password = configuration.resp.password.text
-            url.isTLS = configuration.needsTLS(node)
-            return RedisEndpoint(url)
         }
     }
 }

@@ -1,5 +1,9 @@
+import AdminClient
+import Backup
+import BackupEngine
+import Console
 import EventLoops
-import Node
+import Import
 import Primitives
 import RESP
 import Rooms

@@ -1,5 +1,6 @@
+import BackupEngine
+import Console
 import EventLoops
-import Node
 import Primitives
 import Rooms
 

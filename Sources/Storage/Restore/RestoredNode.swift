@@ -1,9 +1,10 @@
+import AdminClient
+import Backup
 import ClusterConfiguration
 import EventLoops
 import Glibc
+import Import
 import Locks
-import Logging
-import Node
 import Primitives
 import RESP
 import SystemOpenSSL
@@ -30,23 +31,19 @@ struct RestoredNode: Sendable {
     }
 
     /// Starts the node of a configuration that `alone` has made, and calls `body`.
-    static func run<Result>(_ unbound: ClusterConfiguration, _ body: (RestoredNode) async throws -> Result) async throws
+    static func run<Result>(
+        _ unbound: ClusterConfiguration,
+        on host: any RestoreHost,
+        _ body: (RestoredNode) async throws -> Result
+    ) async throws
         -> Result
     {
         let own = try withFreePorts(unbound)
         let restored = MonotonicClock.now()
-        LogThreshold.set(.error)
-        let logger = Logger(label: name) { ThresholdLogHandler(label: $0, format: .text) }
         let ending = Ending()
         let service = Task {
             do {
-                try await NodeService.run(
-                    configuration: own,
-                    node: name,
-                    live: LiveSettings(own),
-                    showsBackup: true,
-                    logger: logger
-                )
+                try await host.serve(own, node: name)
                 ending.note("it was stopped")
             } catch {
                 ending.note("\(error)")

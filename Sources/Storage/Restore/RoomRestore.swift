@@ -1,6 +1,6 @@
+import BackupEngine
 import ClusterConfiguration
 import EventLoops
-import Node
 import Primitives
 import Rooms
 
@@ -180,12 +180,12 @@ struct RoomRestore: Sendable {
         )
         var offset: UInt64 = 1
         while stamp.sequence < offsets.count, let page = try savedPage(from: &offset, overdue) {
-            var commands: [Rooms.PublishCommand] = []
+            var commands: [PublishCommand] = []
             for publication in page where offsets.contains(publication.offset) {
                 guard var message = job.target.carried(try MessageBody(decoding: publication.body)) else { continue }
                 let age = max(began, publication.timestamp) - publication.timestamp
                 if message.timeToLive > 0 { message.timeToLive -= min(age, message.timeToLive - 1) }
-                commands.append(Rooms.PublishCommand(room: room, producer: stamp, body: message.encoded()[...]))
+                commands.append(PublishCommand(room: room, producer: stamp, body: message.encoded()[...]))
                 stamp.sequence += 1
             }
             try await write(commands, size: \.body.count, as: RestoreCall.publish, counting: \.messages)
@@ -268,7 +268,7 @@ struct RoomRestore: Sendable {
                         timeToLive: rest,
                         keysMax: keysMax
                     )
-                    return Rooms.PublishCommand(room: room, body: row.body, terms: terms)
+                    return PublishCommand(room: room, body: row.body, terms: terms)
                 }
                 try await write(commands, size: \.body.count, as: RestoreCall.publish, counting: \.tableKeys)
                 next = page.next

@@ -1,6 +1,9 @@
 import Admin
+import AdminClient
+import Backup
 import ClientProtocol
 import ClusterConfiguration
+import Console
 import EventLoops
 import Primitives
 import Rooms

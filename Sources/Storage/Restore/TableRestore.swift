@@ -1,4 +1,6 @@
 import Admin
+import AdminClient
+import Backup
 import ClientProtocol
 import ClusterConfiguration
 import EventLoops

@@ -1,3 +1,5 @@
+import Backup
+import Console
 import Glibc
 import LogStorage
 

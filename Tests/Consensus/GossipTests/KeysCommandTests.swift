@@ -1,4 +1,5 @@
 import Admin
+import AdminClient
 import Cluster
 import ClusterConfiguration
 import Logging

@@ -1,57 +1,60 @@
-/// The floors of the house. `ARCHITECTURE.md` shows the same table, and a test compares them.
+/// The layers of the package. `ARCHITECTURE.md` shows the same table, and a test compares them.
 ///
-/// A target imports targets of lower floors only. Pure targets know no I/O, no clock, no chance and no task.
-struct Floor {
+/// A target imports targets of lower layers only. Pure targets know no I/O, no clock, no randomness and no tasks.
+struct Layer {
     let level: Int
     let isPure: Bool
     let target: String
     /// Modules from outside the package that the target may import.
     let outside: [String]
 
-    static let all: [Floor] = [
-        Floor(0, "CPosixShims", pure: false),
-        Floor(0, "CFileBirth", pure: false),
-        Floor(0, "COpenSSL", pure: false),
-        Floor(0, "CLZ4", pure: false),
-        Floor(0, "CZLib", pure: false),
+    static let all: [Layer] = [
+        Layer(0, "CPosixShims", pure: false),
+        Layer(0, "CFileBirth", pure: false),
+        Layer(0, "COpenSSL", pure: false),
+        Layer(0, "CLZ4", pure: false),
+        Layer(0, "CZLib", pure: false),
 
-        Floor(1, "Primitives", pure: true),
-        Floor(1, "Locks", pure: false, "Glibc"),
-        Floor(1, "FanOut", pure: true),
+        Layer(1, "Primitives", pure: true),
+        Layer(1, "Locks", pure: false, "Glibc"),
+        Layer(1, "FanOut", pure: true),
 
-        Floor(2, "WebSocket", pure: true),
-        Floor(2, "ClientProtocol", pure: true),
-        Floor(2, "LogFormat", pure: true),
-        Floor(2, "BackupFormat", pure: true),
-        Floor(2, "RESP", pure: true),
-        Floor(2, "TOML", pure: true),
-        Floor(2, "Lua", pure: true),
-        Floor(2, "HistoryChecker", pure: true),
+        Layer(2, "WebSocket", pure: true),
+        Layer(2, "ClientProtocol", pure: true),
+        Layer(2, "LogFormat", pure: true),
+        Layer(2, "BackupFormat", pure: true),
+        Layer(2, "RESP", pure: true),
+        Layer(2, "TOML", pure: true),
+        Layer(2, "Lua", pure: true),
+        Layer(2, "HistoryChecker", pure: true),
 
-        Floor(3, "Raft", pure: true),
-        Floor(3, "Placement", pure: true),
-        Floor(3, "SWIM", pure: true),
-        Floor(3, "Rooms", pure: true),
-        Floor(3, "Keys", pure: true),
+        Layer(3, "Raft", pure: true),
+        Layer(3, "Placement", pure: true),
+        Layer(3, "SWIM", pure: true),
+        Layer(3, "Rooms", pure: true),
+        Layer(3, "Keys", pure: true),
 
-        Floor(4, "PeerProtocol", pure: true),
-        Floor(4, "Access", pure: true),
-        Floor(4, "RedisImport", pure: true),
+        Layer(4, "PeerProtocol", pure: true),
+        Layer(4, "Access", pure: true),
+        Layer(4, "RedisImport", pure: true),
 
-        Floor(5, "Hubs", pure: true),
-        Floor(5, "SystemOpenSSL", pure: false, "Glibc"),
-        Floor(5, "LogStorage", pure: false, "Glibc", "Synchronization"),
-        Floor(5, "EventLoops", pure: false, "DequeModule", "Dispatch", "Glibc", "NIOCore", "Synchronization"),
+        Layer(5, "Hubs", pure: true),
+        Layer(5, "SystemOpenSSL", pure: false, "Glibc"),
+        Layer(5, "LogStorage", pure: false, "Glibc", "Synchronization"),
+        Layer(5, "EventLoops", pure: false, "DequeModule", "Dispatch", "Glibc", "NIOCore", "Synchronization"),
 
-        Floor(6, "Broker", pure: true),
-        Floor(6, "Sessions", pure: true),
-        Floor(6, "Tokens", pure: false),
-        Floor(6, "HTTPClient", pure: false, "DequeModule", "NIOCore"),
-        Floor(6, "ChannelTLS", pure: false, "NIOCore"),
-        Floor(6, "RedisBackplane", pure: true),
-        Floor(6, "ClusterConfiguration", pure: false, "Glibc"),
-        Floor(6, "Cluster", pure: false, "Glibc", "NIOCore", "NIOPosix", "Synchronization", "Logging"),
-        Floor(
+        Layer(6, "Broker", pure: true),
+        Layer(6, "Sessions", pure: true),
+        Layer(6, "Tokens", pure: false),
+        Layer(6, "HTTPClient", pure: false, "DequeModule", "NIOCore"),
+        Layer(6, "ChannelTLS", pure: false, "NIOCore"),
+        Layer(6, "RedisBackplane", pure: true),
+        Layer(6, "ClusterConfiguration", pure: false, "Glibc"),
+        Layer(6, "Cluster", pure: false, "Glibc", "NIOCore", "NIOPosix", "Synchronization", "Logging"),
+        Layer(6, "RESPServer", pure: false, "DequeModule"),
+        Layer(6, "Console", pure: false, "Glibc", "Synchronization"),
+
+        Layer(
             7,
             "Admin",
             pure: false,
@@ -63,15 +66,22 @@ struct Floor {
             "NIOPosix",
             "Logging"
         ),
-        Floor(6, "RESPServer", pure: false, "DequeModule"),
-        Floor(7, "VencejoClient", pure: false, "NIOCore", "NIOPosix", "Synchronization"),
+        Layer(7, "VencejoClient", pure: false, "NIOCore", "NIOPosix", "Synchronization"),
+        Layer(7, "RedisAdapter", pure: false, "DequeModule", "NIOCore"),
 
-        Floor(8, "Gateway", pure: false, "Glibc", "NIOCore"),
-        Floor(7, "RedisAdapter", pure: false, "DequeModule", "NIOCore"),
+        Layer(8, "Gateway", pure: false, "Glibc", "NIOCore"),
+        Layer(8, "AdminClient", pure: false, "NIOCore", "NIOPosix"),
+        Layer(8, "BackupEngine", pure: false, "Glibc", "Logging"),
+        Layer(8, "RedisTakeover", pure: false),
 
-        Floor(9, "Node", pure: false, "Dispatch", "Glibc", "NIOCore", "NIOPosix", "Synchronization", "Logging"),
-        Floor(
-            10,
+        Layer(9, "Node", pure: false, "Dispatch", "Glibc", "NIOCore", "NIOPosix", "Synchronization", "Logging"),
+        Layer(9, "Backup", pure: false, "Glibc"),
+        Layer(9, "Import", pure: false, "Glibc"),
+
+        Layer(10, "Restore", pure: false, "Glibc"),
+
+        Layer(
+            11,
             "vencejo",
             pure: false,
             "Glibc",
@@ -81,7 +91,7 @@ struct Floor {
             "Logging",
             "ArgumentParser"
         ),
-        Floor(10, "bench", pure: false, "Foundation", "Glibc", "Histogram", "Synchronization", "ArgumentParser"),
+        Layer(11, "bench", pure: false, "Foundation", "Glibc", "Histogram", "Synchronization", "ArgumentParser"),
     ]
 
     private init(_ level: Int, _ target: String, pure: Bool, _ outside: String...) {
@@ -91,11 +101,11 @@ struct Floor {
         self.outside = pure ? outside + ["DequeModule", "OrderedCollections"] : outside
     }
 
-    static func of(_ target: String) -> Floor? { all.first { $0.target == target } }
+    static func of(_ target: String) -> Layer? { all.first { $0.target == target } }
 
-    /// The table as it stands in `ARCHITECTURE.md`, from the roof down.
+    /// The table as it appears in `ARCHITECTURE.md`, top layer first.
     static var table: String {
-        var text = "| Floor | Targets |\n|---|---|\n"
+        var text = "| Layer | Targets |\n|---|---|\n"
         for level in stride(from: all.map(\.level).max() ?? 0, through: 0, by: -1) {
             let names = all.filter { $0.level == level }.map { "`\($0.target)`" + ($0.isPure ? " (pure)" : "") }
             text += "| \(level) | \(names.joined(separator: ", ")) |\n"

@@ -55,40 +55,40 @@ import Testing
         }
     }
 
-    @Test("every target of the manifest has its floor, and its dependencies point down")
+    @Test("every target of the manifest has its layer, and its dependencies point down")
     func manifestPointsDown() throws {
         let targets = try Manifest.targets()
         #expect(targets.count > 30)
         let names = Set(targets.map(\.name))
         for target in targets where !target.isTest && !isProof(target.name) {
-            guard let floor = Floor.of(target.name) else {
+            guard let layer = Layer.of(target.name) else {
                 Issue.record(
-                    "\(target.name) has no floor: add it to Tests/Project/TidyTests/Floors.swift and ARCHITECTURE.md"
+                    "\(target.name) has no layer: add it to Tests/Project/TidyTests/Layers.swift and ARCHITECTURE.md"
                 )
                 continue
             }
             for dependency in target.dependencies where names.contains(dependency) && dependency != target.name {
-                guard let lower = Floor.of(dependency) else {
+                guard let lower = Layer.of(dependency) else {
                     Issue.record("\(target.name) depends on \(dependency), which is for tests")
                     continue
                 }
                 #expect(
-                    lower.level < floor.level,
-                    "\(target.name), floor \(floor.level), depends on \(dependency), floor \(lower.level)"
+                    lower.level < layer.level,
+                    "\(target.name), layer \(layer.level), depends on \(dependency), layer \(lower.level)"
                 )
             }
         }
-        for floor in Floor.all { #expect(names.contains(floor.target), "\(floor.target) is not in the manifest") }
+        for layer in Layer.all { #expect(names.contains(layer.target), "\(layer.target) is not in the manifest") }
     }
 
-    @Test("ARCHITECTURE.md shows the floors as the tests know them")
+    @Test("ARCHITECTURE.md shows the layers as the tests know them")
     func architecture() throws {
         guard Repository.exists("ARCHITECTURE.md") else {
-            Issue.record("ARCHITECTURE.md is missing; it shows this table:\n\(Floor.table)")
+            Issue.record("ARCHITECTURE.md is missing; it shows this table:\n\(Layer.table)")
             return
         }
         let text = try Checkout.text("ARCHITECTURE.md")
-        #expect(text.contains(Floor.table), "ARCHITECTURE.md must show this table:\n\(Floor.table)")
+        #expect(text.contains(Layer.table), "ARCHITECTURE.md must show this table:\n\(Layer.table)")
     }
 }
 
@@ -104,22 +104,22 @@ private func isProof(_ target: String) -> Bool {
 @Suite struct ImportTests {
     @Test("imports point down, and pure targets import nothing from outside but collections")
     func imports() throws {
-        let own = Set(Floor.all.map(\.target))
+        let own = Set(Layer.all.map(\.target))
         for file in try Repository.swiftFiles(["Sources", "bench"]) {
-            guard let floor = Floor.of(file.target) else {
-                Issue.record("\(file.path): target \(file.target) has no floor")
+            guard let layer = Layer.of(file.target) else {
+                Issue.record("\(file.path): target \(file.target) has no layer")
                 continue
             }
             for (module, line) in file.imports where module != "Swift" {
                 if own.contains(module) {
                     #expect(
-                        Floor.of(module)?.level ?? 99 < floor.level,
-                        "\(file.path):\(line) imports \(module), which is not on a lower floor"
+                        Layer.of(module)?.level ?? 99 < layer.level,
+                        "\(file.path):\(line) imports \(module), which is not in a lower layer"
                     )
                 } else {
                     #expect(
-                        floor.outside.contains(module),
-                        "\(file.path):\(line) imports \(module); \(file.target) may import \(floor.outside)"
+                        layer.outside.contains(module),
+                        "\(file.path):\(line) imports \(module); \(file.target) may import \(layer.outside)"
                     )
                 }
             }
@@ -128,7 +128,7 @@ private func isProof(_ target: String) -> Bool {
 
     @Test("a target imports only what the manifest says that it depends on")
     func declared() throws {
-        let own = Set(Floor.all.map(\.target))
+        let own = Set(Layer.all.map(\.target))
         var declared: [String: Set<String>] = [:]
         for target in try Manifest.targets() { declared[target.name] = Set(target.dependencies) }
         for file in try Repository.swiftFiles(["Sources", "bench"]) {
@@ -143,7 +143,7 @@ private func isProof(_ target: String) -> Bool {
 
     @Test("nothing but Sources/Server/Node/RedisMode knows the Redis adapter")
     func redisAdapter() throws {
-        let adapter: Set<String> = ["RedisAdapter", "RedisBackplane"]
+        let adapter: Set<String> = ["RedisAdapter", "RedisBackplane", "RedisTakeover"]
         var users: Set<String> = []
         for file in try Repository.swiftFiles() where !adapter.contains(file.target) {
             guard file.imports.contains(where: { adapter.contains($0.module) }) else { continue }
@@ -189,7 +189,9 @@ private func isProof(_ target: String) -> Bool {
         }
         let whole = try targets([:])
         let lean = try targets(["VENCEJO_WITHOUT_REDIS": "1"])
-        let optional: Set<String> = ["RedisBackplane", "RedisAdapter", "RedisBackplaneTests", "RedisAdapterTests"]
+        let optional: Set<String> = [
+            "RedisBackplane", "RedisAdapter", "RedisTakeover", "RedisBackplaneTests", "RedisAdapterTests",
+        ]
         #expect(Set(whole.keys).subtracting(lean.keys) == optional && Set(lean.keys).isSubset(of: whole.keys))
         #expect(dependencies(whole["Node"]).contains("RedisAdapter"))
         for (name, target) in lean {
@@ -217,10 +219,10 @@ private func isProof(_ target: String) -> Bool {
         (#"\btry!|\bas!"#, "bad input gets a typed error"),
     ]
 
-    @Test("pure targets have no clock, chance, output, tasks or locks")
+    @Test("pure targets have no clock, randomness, output, tasks or locks")
     func pureTargets() throws {
         for file in try Repository.swiftFiles(["Sources"]) {
-            guard let floor = Floor.of(file.target), floor.isPure else { continue }
+            guard let layer = Layer.of(file.target), layer.isPure else { continue }
             for (pattern, reason) in CodeTests.banned {
                 let expression = try NSRegularExpression(pattern: pattern)
                 for (index, line) in file.code.enumerated() {
@@ -240,7 +242,7 @@ private func isProof(_ target: String) -> Bool {
         // Suites of programs, of the tests themselves and of configuration have one thread; so have the pure ones.
         let single = ["BenchTests", "ClusterConfigurationTests", "SimulationTests", "TidyTests", "VencejoTests"]
         for target in try Manifest.targets() where target.isTest && !single.contains(target.name) {
-            let hasThreads = target.dependencies.contains { Floor.of($0)?.isPure == false }
+            let hasThreads = target.dependencies.contains { Layer.of($0)?.isPure == false }
             #expect(!hasThreads || command.contains(target.name), "\(target.name) is missing from .ci/thread-sanitizer")
         }
         for file in try Repository.swiftFiles() {

@@ -18,10 +18,6 @@ import RESPServer
 /// Confined to shard 0's loop, except for `change`, `revoke` and `revocations`.
 final class NodeRecords: @unchecked Sendable {
     static let file = "records"
-    /// Users of Redis clients, by name.
-    static let users = Array("redis-user/".utf8)
-    /// Users whose tokens are revoked: since when, and how long that is remembered.
-    static let revoked = Array("revoked/".utf8)
     /// A change that has not taken effect by then is given up.
     private static let timeout = Interval.seconds(5)
 
@@ -113,15 +109,15 @@ final class NodeRecords: @unchecked Sendable {
     }
 
     static func revocations(in records: ClusterRecords) -> Revocations {
-        Revocations(records.rows(revoked).compactMapValues { times($0)?.since })
+        Revocations(records.rows(RecordPrefix.revoked).compactMapValues { times($0)?.since })
     }
 
     private func share(_ changes: [ClusterRecords.Change.Row]) {
-        let users = changes.filter { $0.name.starts(with: NodeRecords.users) }.map { row in
-            RESPUserChange(name: Array(row.name.dropFirst(NodeRecords.users.count)), rules: row.value)
+        let users = changes.filter { $0.name.starts(with: RecordPrefix.users) }.map { row in
+            RESPUserChange(name: Array(row.name.dropFirst(RecordPrefix.users.count)), rules: row.value)
         }
         redis?.setUsers(users, revision: known.revision)
-        guard changes.contains(where: { $0.name.starts(with: NodeRecords.revoked) }) else { return }
+        guard changes.contains(where: { $0.name.starts(with: RecordPrefix.revoked) }) else { return }
         let revocations = NodeRecords.revocations(in: known)
         let isNew = self.revocations.withLock { known in
             defer { known = revocations }
@@ -155,7 +151,7 @@ final class NodeRecords: @unchecked Sendable {
 
     /// Changes users of Redis clients. May be called on any thread.
     func change(_ users: [RESPUserChange], revision: UInt64, done: @escaping @Sendable (RESPUserOutcome) -> Void) {
-        let rows = users.map { ClusterRecords.Change.Row(name: NodeRecords.users + $0.name, value: $0.rules) }
+        let rows = users.map { ClusterRecords.Change.Row(name: RecordPrefix.users + $0.name, value: $0.rules) }
         inboxes.post(
             .call { [self] runtime in
                 change(rows, revision: revision, by: runtime) { outcome in
@@ -179,13 +175,13 @@ final class NodeRecords: @unchecked Sendable {
             .call { [self] runtime in
                 let now = WallClock.now()
                 // Rows of tokens that have expired are no longer needed.
-                var rows = known.rows(NodeRecords.revoked)
+                var rows = known.rows(RecordPrefix.revoked)
                     .filter { $0.key != user && NodeRecords.times($0.value)?.until ?? 0 <= now }
-                    .map { ClusterRecords.Change.Row(name: NodeRecords.revoked + $0.key, value: nil) }
+                    .map { ClusterRecords.Change.Row(name: RecordPrefix.revoked + $0.key, value: nil) }
                 // An earlier revocation may have been extended beyond now. Nodes notice a new one by its time.
                 let since = max(now, (revocation(of: user)?.since ?? 0) + 1)
                 let value = period.map { NodeRecords.value(since: since, until: now + $0.milliseconds) }
-                rows.append(ClusterRecords.Change.Row(name: NodeRecords.revoked + user, value: value))
+                rows.append(ClusterRecords.Change.Row(name: RecordPrefix.revoked + user, value: value))
                 change(rows, revision: nil, by: runtime, done)
             },
             to: 0
@@ -198,7 +194,7 @@ final class NodeRecords: @unchecked Sendable {
             .call { [self] runtime in
                 guard let (since, until) = revocation(of: user), since < issued else { return }
                 let value = NodeRecords.value(since: issued, until: until + (issued - since))
-                let row = ClusterRecords.Change.Row(name: NodeRecords.revoked + user, value: value)
+                let row = ClusterRecords.Change.Row(name: RecordPrefix.revoked + user, value: value)
                 change([row], revision: known.revision, by: runtime) { [self] outcome in
                     switch outcome {
                     case .done: logger.warning("a revoked token is dated in the future: check its issuer's clock")
@@ -212,7 +208,7 @@ final class NodeRecords: @unchecked Sendable {
     }
 
     private func revocation(of user: [UInt8]) -> (since: Timestamp, until: Timestamp)? {
-        known[NodeRecords.revoked + user].flatMap(NodeRecords.times)
+        known[RecordPrefix.revoked + user].flatMap(NodeRecords.times)
     }
 
     private static func value(since: Timestamp, until: Timestamp) -> [UInt8] {

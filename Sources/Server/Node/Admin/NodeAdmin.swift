@@ -1,5 +1,6 @@
 import Access
 import Admin
+import BackupEngine
 import Broker
 import ClusterConfiguration
 import Gateway
@@ -68,7 +69,7 @@ struct NodeAdmin: Sendable {
             routes.backup = { await backup.answer($0, $1) }
             routes.rooms = { await backup.rooms.answer($0) }
         }
-        if let takeover = backplane.takeover { routes.takeover = { await takeover.answer(begins: $0) } }
+        routes.takeover = backplane.takeover
         routes.quotas = { user in
             var report = quotas()
             report.quotas += setup.clusterQuotas?.users(named: user) ?? []

@@ -1,24 +1,50 @@
+import BackupEngine
 import Broker
 import ClusterConfiguration
 import LogFormat
 import LogStorage
 import PeerProtocol
 import Primitives
+import SystemOpenSSL
 
-extension RestoredCluster {
-    /// Writes the state of the control group, and the files that make the directory a node's. Returns the cluster's
-    /// identity.
-    ///
-    /// - Parameter index: the last entry of the group's old log.
-    func begin(in store: LogStore<PosixDisk>, after index: LogIndex) throws -> String {
-        let snapshot = controlSnapshot(after: index)
+/// The data directory of a node that founds a cluster on its own, after a restore or for a takeover.
+package struct FounderDirectory: RestoreDirectory {
+    private let configuration: ClusterConfiguration
+    private let own: ClusterConfiguration.Node
+    private let directory: NewDirectory
+
+    /// Throws unless the node's data directory exists and is empty.
+    package init(_ configuration: ClusterConfiguration, node own: ClusterConfiguration.Node) throws {
+        (self.configuration, self.own) = (configuration, own)
+        directory = try NewDirectory(own.dataDirectory)
+    }
+
+    package var staging: String { directory.staging }
+
+    package func finish() throws { try directory.finish() }
+
+    package func abandon() { directory.abandon() }
+
+    package func openLog() throws -> LogStore<PosixDisk> {
+        let (settings, seed) = (LogSettings(configuration), try SecureRandom.number())
+        return try LogStore.open(disk: PosixDisk(), directory: directory.path, settings: settings, seed: seed).0
+    }
+
+    package func member(in store: LogStore<PosixDisk>) throws -> ClusterNode {
+        try ClusterNode(own, NodeIdentity.load(from: store).node)
+    }
+
+    package func found(_ cluster: RestoredCluster, in store: LogStore<PosixDisk>, after index: LogIndex) throws
+        -> String
+    {
+        let (control, snapshot) = (cluster.control, cluster.controlSnapshot(after: index))
         try store.installSnapshot(
             group: .control,
             descriptor: snapshot.descriptor,
             state: snapshot.state,
             entries: []
         )
-        let state = HardState(term: term, vote: node, commit: snapshot.descriptor.index)
+        let state = HardState(term: cluster.term, vote: cluster.node, commit: snapshot.descriptor.index)
         try store.append([LogItem(group: .control, hardState: state)])
         try store.sync()
         let formation = Formation(
@@ -30,7 +56,7 @@ extension RestoredCluster {
             former: control.formerNodes,
             featureLevel: control.featureLevel
         )
-        if control.records.revision > 0 { try store.writeMeta(NodeRecords.file, records) }
+        if control.records.revision > 0 { try store.writeMeta(NodeRecords.file, cluster.records) }
         try store.writeMeta(Formation.file, formation.encoded)
         try store.writeMeta(MemberList.file, list.encoded)
         return control.cluster.map { "\($0)" } ?? ""

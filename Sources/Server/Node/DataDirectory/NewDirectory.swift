@@ -1,3 +1,4 @@
+import BackupEngine
 import Glibc
 import LogStorage
 

@@ -1,3 +1,4 @@
+import BackupEngine
 import Broker
 import Cluster
 import ClusterConfiguration
@@ -138,7 +139,7 @@ struct NodeStorage: Sendable {
         let hold = HeldLog.load(from: store, setup.configuration)
         writer = LogWriter(store: store, onFlush: onFlush) { logger.endProcess("the log cannot go on: \($0)") }
         directory = NodeDirectory(record, isUndecided: isUndecided, setup.own.dataDirectory, writer, logger)
-        heldLog = HeldLog(hold, setup, writer)
+        heldLog = HeldLog(hold, setup.configuration, writer, setup.logger)
         marks = NodeWatermarks(start, directory: path, writer, logger)
     }
 

@@ -268,10 +268,3 @@ extension GatewayNamespace {
 extension ClusterConfiguration {
     fileprivate var lifecycleRoom: RoomName? { lifecycle.room.isEmpty ? nil : RoomName(lifecycle.room) }
 }
-
-extension SecureRandom {
-    /// Returns a random seed.
-    static func number() throws(OpenSSLError) -> UInt64 {
-        try bytes(count: 8).reduce(0) { $0 << 8 | UInt64($1) }
-    }
-}

@@ -1,3 +1,4 @@
+import BackupEngine
 import Broker
 import CPosixShims
 import Cluster
@@ -122,7 +123,7 @@ final class ShardRuntime: @unchecked Sendable {
                 node.mesh?.measureLinks()
                 node.records.tick(now, self)
                 node.takeover.tick(now, self)
-                node.storage.heldLog.tick(now, node.disk)
+                node.storage.heldLog.tick(now, freeBytes: node.disk.free)
             }
             gateway.namesSenders = broker.featureLevel >= FeatureLevel.senderNames
             gateway.describesSenders = broker.featureLevel >= FeatureLevel.senderInfo

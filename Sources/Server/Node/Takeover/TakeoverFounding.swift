@@ -3,7 +3,6 @@ import ClusterConfiguration
 import LogStorage
 import PeerProtocol
 import Primitives
-import SystemOpenSSL
 
 /// Makes the data directory of the first node of a cluster whose rooms are in Redis. The node founds the cluster alone,
 /// because the others still serve clients in Redis mode.
@@ -15,22 +14,17 @@ package enum TakeoverFounding {
         at time: Timestamp
     ) throws -> String {
         _ = try configuration.overRedis()
-        let directory = try NewDirectory(own.dataDirectory)
+        let directory = try FounderDirectory(configuration, node: own)
         do {
-            let (store, _) = try LogStore<PosixDisk>.open(
-                disk: PosixDisk(),
-                directory: directory.path,
-                settings: LogSettings(configuration),
-                seed: SecureRandom.number()
-            )
+            let store = try directory.openLog()
             let cluster = RestoredCluster(
-                takingOverBy: ClusterNode(own, try NodeIdentity.load(from: store).node),
+                takingOverBy: try directory.member(in: store),
                 partitions: configuration.cluster.partitions,
                 keyPartitions: configuration.keys.partitions,
                 replicationFactor: configuration.replicationFactor,
                 time: time
             )
-            let identity = try cluster.begin(in: store, after: 0)
+            let identity = try directory.found(cluster, in: store, after: 0)
             try store.close()
             try directory.finish()
             return identity

@@ -1,4 +1,5 @@
 import Admin
+import Broker
 import ClusterConfiguration
 import EventLoops
 import Hubs
@@ -33,6 +34,11 @@ extension NodeService {
         if setup.configuration.redisEnabled { throw NodeError.withoutRedis }
         return nil
     }
+
+    /// A node without the adapter exits if the rooms are still in Redis, so there is never anything to finish.
+    static func takeoverRoute(_ node: NodeRuntime, _ report: NodeReport) -> @Sendable (Bool) async -> TakeoverReport {
+        { _ in TakeoverReport(state: await node.takeover.record() == nil ? .done : .redis) }
+    }
 }
 
 /// No takeover can finish without the adapter.
@@ -40,12 +46,4 @@ struct TakeoverFence {
     init(_ setup: NodeSetup) {}
 
     func raise(_ redis: RedisBridge, _ writer: LogWriter) {}
-}
-
-/// Rooms in a Redis cannot be read either.
-struct RedisRooms {
-    init(_ redis: RedisBridge, _ takeover: NodeTakeover, report: @escaping ((inout TakeoverReport) -> Void) -> Void) {}
-
-    func users() async throws -> [String] { throw NodeError.withoutRedis }
-    func copy() async throws -> Int { throw NodeError.withoutRedis }
 }

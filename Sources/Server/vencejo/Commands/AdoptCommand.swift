@@ -1,5 +1,6 @@
 import ArgumentParser
 import ClusterConfiguration
+import Console
 import Node
 
 /// `vencejo adopt`.

@@ -1,6 +1,7 @@
 import Admin
 import ArgumentParser
 import ClientProtocol
+import Console
 import EventLoops
 import Primitives
 

@@ -1,4 +1,6 @@
+import AdminClient
 import ArgumentParser
+import Console
 import VencejoClient
 
 /// `vencejo history`.

@@ -1,6 +1,8 @@
 import Admin
+import AdminClient
 import ArgumentParser
 import ClusterConfiguration
+import Console
 
 /// `vencejo hot`.
 struct HotCommand: AsyncParsableCommand {

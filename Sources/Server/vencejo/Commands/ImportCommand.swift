@@ -1,5 +1,6 @@
 import ArgumentParser
 import ClusterConfiguration
+import Import
 import RESP
 
 /// `vencejo import`.
@@ -50,42 +51,15 @@ struct ImportCommand: AsyncParsableCommand {
 
     func run() async throws {
         let endpoints = try endpoints()
-        let stop = ImportStop()
-        let signals = Task { for await _ in Interrupts.stream() { stop.request() } }
-        defer { signals.cancel() }
-        let (address, replaces, takesUsers, idleSeconds, isJSON) = (source, replace, users, untilIdle, json)
-        let isComplete: Bool = await withCheckedContinuation { continuation in
-            BackgroundThread.detach {
-                let report = ImportReport(json: isJSON)
-                do throws(ImportFailure) {
-                    var settings = ImportRun.Settings(source: try ImportSource(address), endpoints: endpoints)
-                    settings.replaces = replaces
-                    settings.idleSeconds = idleSeconds
-                    try ImportRun(settings, stop: stop, report: report).run()
-                    let hasUsers = takesUsers ? try ImportCommand.takeUsers(settings, report) : true
-                    continuation.resume(returning: report.isComplete && hasUsers)
-                } catch {
-                    Output.error("vencejo: \(error.reason)")
-                    continuation.resume(returning: false)
-                }
-            }
-        }
+        let isComplete = await ImportJob.run(
+            from: source,
+            to: endpoints,
+            replaces: replace,
+            includesUsers: users,
+            idleSeconds: untilIdle,
+            isJSON: json
+        )
         guard isComplete else { throw ExitCode.failure }
-    }
-
-    /// Returns false if some users were not taken.
-    private static func takeUsers(_ settings: ImportRun.Settings, _ report: ImportReport) throws(ImportFailure) -> Bool
-    {
-        guard case .server(let source) = settings.source else { return true }
-        let target = try ImportTarget(settings.endpoints).endpoint
-        do throws(ImportSocketError) {
-            let outcome = try ImportUsers.copy(from: source, to: target)
-            report.note("\(outcome.count) users")
-            for refusal in outcome.refusals { Output.error("vencejo: not taken: \(refusal)") }
-            return outcome.refusals.isEmpty
-        } catch {
-            throw .target("the users were not taken: \(error.description)")
-        }
     }
 
     /// The nodes that may get the keys, in the order in which they are tried.

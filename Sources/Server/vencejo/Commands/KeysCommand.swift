@@ -1,6 +1,8 @@
 import Admin
+import AdminClient
 import ArgumentParser
 import ClusterConfiguration
+import Console
 import Glibc
 import Primitives
 

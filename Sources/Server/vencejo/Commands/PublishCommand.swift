@@ -1,5 +1,7 @@
+import AdminClient
 import ArgumentParser
 import ClientProtocol
+import Console
 import VencejoClient
 
 /// `vencejo publish`.
@@ -51,33 +53,5 @@ struct PublishCommand: AsyncParsableCommand {
         }
         members.append("\"duplicate\":\(receipt.isDuplicate)")
         return "{\(members.joined(separator: ","))}"
-    }
-}
-
-/// Converts message payloads of the command line.
-enum JSONPayload {
-    /// Returns `text` itself if it is a JSON value, or else as a JSON string.
-    static func encode(_ text: String) -> [UInt8] {
-        var bytes = Array(text.utf8)
-        // Text from a file may begin with a byte order mark.
-        if bytes.starts(with: [0xEF, 0xBB, 0xBF]) { bytes.removeFirst(3) }
-        if isValue(bytes) { return bytes }
-        var quoted: [UInt8] = []
-        JSONWriter.append(text: bytes[...], to: &quoted)
-        return quoted
-    }
-
-    /// Returns a text as a JSON string.
-    static func quote(_ text: String) -> String {
-        var quoted: [UInt8] = []
-        JSONWriter.append(text: Array(text.utf8)[...], to: &quoted)
-        return String(decoding: quoted, as: UTF8.self)
-    }
-
-    /// Returns an epoch as the client protocol writes it.
-    static func epoch(_ epoch: UInt64) -> String { String(epoch, radix: 16) }
-
-    private static func isValue(_ bytes: [UInt8]) -> Bool {
-        bytes.withUnsafeBytes { raw in (try? JSONScanner.validate(raw)) != nil }
     }
 }

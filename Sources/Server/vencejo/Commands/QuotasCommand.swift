@@ -1,5 +1,6 @@
 import Admin
 import ArgumentParser
+import Console
 
 /// `vencejo quotas`.
 struct QuotasCommand: AsyncParsableCommand {

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Broker
 import ClusterConfiguration
+import Console
 import Glibc
 import LogStorage
 import Node

@@ -2,6 +2,7 @@ import Admin
 import ArgumentParser
 import CPosixShims
 import ClusterConfiguration
+import Console
 import Glibc
 import LogStorage
 import Logging

@@ -1,6 +1,8 @@
 import Admin
+import AdminClient
 import ArgumentParser
 import ClusterConfiguration
+import Console
 import Primitives
 
 /// `vencejo status`.
@@ -136,17 +138,7 @@ struct StatusCommand: AsyncParsableCommand {
 
 /// The reports of all nodes about themselves.
 struct ClusterSurvey {
-    struct Answer: Sendable {
-        var node: ClusterConfiguration.Node
-        var report: StatusReport?
-        /// Why there is no report.
-        var reason = ""
-
-        /// The node runs, but takes no part until it has met others.
-        var isWaiting: Bool { reason.hasPrefix(AdminRoutes.waiting(node.id)) }
-        /// A sentence about a node without a report.
-        var absence: String { isWaiting ? reason : "\(node.id) does not answer: \(reason)" }
-    }
+    typealias Answer = ClusterAdmin.Answer
 
     /// Asks all nodes of the cluster at the same time. See `ClusterAdmin.nodes`.
     static func ask(_ configuration: ClusterConfiguration, timeout: Interval = .seconds(3)) async -> [Answer] {
@@ -237,17 +229,5 @@ struct ClusterSurvey {
                     SizeText.short(report.logBytes),
                 ] + tail
             }
-    }
-}
-
-/// Formats a number of bytes with a suitable unit.
-enum SizeText {
-    static func short(_ bytes: Int) -> String {
-        var value = Double(bytes)
-        for unit in ["B", "KiB", "MiB", "GiB"] {
-            if value < 1024 { return unit == "B" ? "\(bytes) B" : "\((value * 10).rounded() / 10) \(unit)" }
-            value /= 1024
-        }
-        return "\((value * 10).rounded() / 10) TiB"
     }
 }

@@ -1,5 +1,7 @@
+import AdminClient
 import ArgumentParser
 import ClientProtocol
+import Console
 import Glibc
 import VencejoClient
 

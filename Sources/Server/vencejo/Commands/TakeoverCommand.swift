@@ -1,8 +1,11 @@
 import Admin
+import AdminClient
 import ArgumentParser
 import ClusterConfiguration
+import Console
 import EventLoops
 import Node
+import Restore
 
 /// `vencejo takeover`.
 struct TakeoverCommand: AsyncParsableCommand {
@@ -29,14 +32,14 @@ struct TakeoverCommand: AsyncParsableCommand {
             let node = try first.node(of: configuration)
             do {
                 guard configuration.cluster.backplane == .cluster else {
-                    throw TakeoverRefusal("set backplane = \"cluster\" in the file, and unset REDIS_ENABLED")
+                    throw ValidationError("set backplane = \"cluster\" in the file, and unset REDIS_ENABLED")
                 }
                 let owner = DirectoryOwner(of: node.dataDirectory)
                 try DirectoryTree.make(node.dataDirectory)
                 let identity = try TakeoverFounding.found(configuration, by: node, at: WallClock.now())
                 Output.line("\(node.id) will found a cluster whose rooms stay in Redis for now.")
                 if let owner { Output.line(owner.handOver()) }
-                FirstNodeOptions.tellNext(node, configuration, identity: identity)
+                FoundingSteps.print(for: node, configuration, identity: identity)
                 Output.line("Then: vencejo takeover finish")
             } catch {
                 Output.error("vencejo: nothing was done: \(error)")

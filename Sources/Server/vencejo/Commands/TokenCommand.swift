@@ -1,6 +1,7 @@
 import ArgumentParser
 import ClientProtocol
 import ClusterConfiguration
+import Console
 import EventLoops
 import Tokens
 

@@ -1,4 +1,5 @@
 import CPosixShims
+import Console
 import Glibc
 import Locks
 

@@ -1,5 +1,7 @@
+import AdminClient
 import ArgumentParser
 import ClusterConfiguration
+import Console
 import Glibc
 import NIOCore
 import Primitives

@@ -1,5 +1,7 @@
 import Admin
+import AdminClient
 import ClusterConfiguration
+import Console
 import Glibc
 import Locks
 import NIOCore

@@ -1,5 +1,7 @@
+import AdminClient
 import ArgumentParser
 import ClusterConfiguration
+import Console
 import VencejoClient
 
 /// The addresses of the nodes that a client command connects to.
@@ -46,45 +48,6 @@ struct ClusterAddress: ParsableArguments {
             default: Output.error("vencejo: \(FailureText.describe(failure))")
             }
             throw ExitCode.failure
-        }
-    }
-}
-
-extension ClusterConfiguration {
-    /// The WebSocket addresses of all nodes, in the file's order.
-    package var gatewayURLs: [String] {
-        nodes.map { node in
-            (needsTLS(node) ? "wss" : "ws") + ClusterConfiguration.gatewayURL(of: node).dropFirst(2)
-        }
-    }
-
-    /// Whether a node refuses clients of other machines that do not use TLS.
-    func needsTLS(_ node: Node) -> Bool { tls.isRequired && !Node.isLoopback(node.host) }
-
-    /// Returns the WebSocket address of a node: `ws://host:port/connection/websocket`.
-    package static func gatewayURL(of node: Node) -> String {
-        let host = node.host.contains(":") ? "[\(node.host)]" : node.host
-        return "ws://\(host):\(node.gatewayPort)/connection/websocket"
-    }
-}
-
-/// Describes a client's errors to users.
-enum FailureText {
-    static func describe(_ error: any Error) -> String {
-        guard let failure = error as? ClientFailure else { return "\(error)" }
-        switch failure {
-        case .invalidURL(let url): return "\"\(url)\" is not an address like ws://127.0.0.1:8000"
-        case .unreachable(let reason): return "cannot reach the cluster: \(reason)"
-        case .protocolViolation(let reason): return "the server broke the protocol or refused: \(reason)"
-        case .server(let code, let message, let isTemporary):
-            return "error \(code): \(message)" + (isTemporary ? " (temporary: try again)" : "")
-        case .connectionLost: return "the connection was lost; the request may have taken effect"
-        case .disconnected(let code, let reason):
-            return "the server ended the connection: \(reason) (\(code)); the request may have taken effect"
-        case .refused(let code, let reason): return "\(reason) (\(code)); nothing was done"
-        case .closed: return "the client is closed"
-        case .tooManyRequests: return "too many unanswered requests"
-        case .timeout: return "no answer in time; the request may have taken effect"
         }
     }
 }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import ClusterConfiguration
+import Console
 import Glibc
 
 /// The option for the configuration file, for all commands that read it.
@@ -35,22 +36,5 @@ struct ConfigurationOptions: ParsableArguments {
             Output.error("\(error)")
             throw ExitCode(78)
         }
-    }
-}
-
-/// The process's environment.
-package enum ProcessEnvironment {
-    /// The names and values of all variables.
-    package static var all: [String: String] {
-        var variables: [String: String] = [:]
-        var cursor = environ
-        while let line = cursor.pointee {
-            let text = String(cString: line)
-            if let sign = text.firstIndex(of: "=") {
-                variables[String(text[..<sign])] = String(text[text.index(after: sign)...])
-            }
-            cursor += 1
-        }
-        return variables
     }
 }

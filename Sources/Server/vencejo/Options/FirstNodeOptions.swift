@@ -1,5 +1,6 @@
 import ArgumentParser
 import ClusterConfiguration
+import Console
 
 /// Names the node whose data directory a command prepares.
 struct FirstNodeOptions: ParsableArguments {
@@ -18,17 +19,4 @@ struct FirstNodeOptions: ParsableArguments {
         return found
     }
 
-    /// Prints how to start the node, and how the others join it.
-    static func tellNext(_ node: ClusterConfiguration.Node, _ configuration: ClusterConfiguration, identity: String) {
-        Output.line("Next: vencejo serve --node \(node.id)")
-        if !configuration.cluster.id.isEmpty {
-            Output.line("      first, set cluster.id = \"\(identity)\" for all nodes: this is a new cluster")
-        }
-        let others = configuration.nodes.filter { $0.id != node.id }
-        guard !others.isEmpty else { return }
-        Output.line("When it is ready, the others join it with empty data directories:")
-        for other in others {
-            Output.line("      vencejo serve --node \(other.id) --join \(node.host):\(node.gossipPort)")
-        }
-    }
 }

@@ -1,4 +1,5 @@
 import Admin
+import AdminClient
 import Certificates
 import ClusterConfiguration
 import Foundation

@@ -1,3 +1,4 @@
+import AdminClient
 import Certificates
 import ClusterConfiguration
 import Foundation
@@ -5,6 +6,7 @@ import Glibc
 import RESP
 import Testing
 
+@testable import Import
 @testable import vencejo
 
 extension RealProcesses {

@@ -1,3 +1,4 @@
+import AdminClient
 import Certificates
 import Foundation
 import HistoryChecker

@@ -1,13 +1,14 @@
 import BackupFormat
 import Checkout
+import Console
 import Effort
 import Foundation
 import Glibc
-import Node
 import Primitives
 import Testing
 import VencejoClient
 
+@testable import Backup
 @testable import vencejo
 
 extension RealProcesses {

@@ -1,3 +1,4 @@
+import AdminClient
 import Effort
 import Foundation
 import Primitives

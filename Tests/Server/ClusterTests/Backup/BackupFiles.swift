@@ -1,10 +1,10 @@
 import BackupFormat
 import Foundation
-import Node
 import Primitives
 import SystemOpenSSL
 import Testing
 
+@testable import Backup
 @testable import vencejo
 
 /// Damages and alters backups, and the files that they are taken from.

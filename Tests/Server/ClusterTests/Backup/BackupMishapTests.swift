@@ -3,6 +3,7 @@ import Glibc
 import Primitives
 import Testing
 
+@testable import Backup
 @testable import vencejo
 
 extension RealProcesses {
@@ -44,8 +45,8 @@ extension RealProcesses {
                 }
                 #expect(isNamed && BackupFiles.list(folder).isEmpty)
             }
-            #expect(["/archive", "a/b/"].allSatisfy(BackupCommand.Take.suggestsDirectory))
-            #expect(!["first", "/a.backup", "/tmp/first"].contains(where: BackupCommand.Take.suggestsDirectory))
+            #expect(["/archive", "a/b/"].allSatisfy(BackupJob.suggestsDirectory))
+            #expect(!["first", "/a.backup", "/tmp/first"].contains(where: BackupJob.suggestsDirectory))
         }
 
         @Test("a backup removes abandoned partial files, and fails if its directory cannot be synced")

@@ -7,6 +7,7 @@ import Primitives
 import Testing
 import VencejoClient
 
+@testable import Backup
 @testable import vencejo
 
 extension RealProcesses {

@@ -1,12 +1,15 @@
+import AdminClient
+import BackupEngine
 import Broker
+import Console
 import Foundation
-import Node
 import Primitives
 import RESP
 import Rooms
 import Testing
 import VencejoClient
 
+@testable import Restore
 @testable import vencejo
 
 extension RealProcesses {

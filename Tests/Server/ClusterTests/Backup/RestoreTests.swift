@@ -1,13 +1,15 @@
+import AdminClient
 import ClusterConfiguration
+import Console
 import Foundation
 import Glibc
-import Node
 import Primitives
 import RESP
 import Rooms
 import Testing
 import VencejoClient
 
+@testable import Restore
 @testable import vencejo
 
 extension RealProcesses {

@@ -1,4 +1,4 @@
-import Node
+import BackupEngine
 import Primitives
 import Testing
 

@@ -1,4 +1,5 @@
 import Admin
+import AdminClient
 import Foundation
 import Primitives
 import Testing

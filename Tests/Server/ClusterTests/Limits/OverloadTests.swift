@@ -1,3 +1,4 @@
+import AdminClient
 import ClusterConfiguration
 import Effort
 import Foundation

@@ -1,4 +1,5 @@
 import Admin
+import AdminClient
 import Testing
 
 @testable import vencejo

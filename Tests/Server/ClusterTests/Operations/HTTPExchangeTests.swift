@@ -1,6 +1,6 @@
 import Testing
 
-@testable import vencejo
+@testable import AdminClient
 
 @Suite struct HTTPExchangeTests {
     @Test("a reply in chunks is put together, wherever they are cut, and not before its end has come")

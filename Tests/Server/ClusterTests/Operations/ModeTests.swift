@@ -1,4 +1,5 @@
 import Admin
+import AdminClient
 import Checkout
 import ClusterConfiguration
 import Foundation

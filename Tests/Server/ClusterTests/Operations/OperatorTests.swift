@@ -1,7 +1,9 @@
 import Admin
+import AdminClient
 import Broker
 import Checkout
 import ClusterConfiguration
+import Console
 import Foundation
 import Glibc
 import Locks

@@ -1,4 +1,5 @@
 import Admin
+import AdminClient
 import Effort
 import Foundation
 import Testing

@@ -1,4 +1,5 @@
 import Admin
+import AdminClient
 import Foundation
 import HistoryChecker
 import Primitives

@@ -1,3 +1,4 @@
+import AdminClient
 import Checkout
 import Foundation
 import Glibc

@@ -1,0 +1,62 @@
+import AdminClient
+import ClusterConfiguration
+import RESP
+import SystemOpenSSL
+
+/// A Redis server or a node, and how to log in.
+package struct RedisEndpoint: Sendable {
+    /// Files in PEM. Without authorities, the system's are used.
+    struct TLSFiles: Sendable, Equatable {
+        var authorities = ""
+        var certificate = ""
+        var key = ""
+
+        func session(to host: String) throws(OpenSSLError) -> TLSSession {
+            let context = try TLSContext(authorities: authorities, certificate: certificate, key: key)
+            return try TLSSession(connecting: context, to: host)
+        }
+    }
+
+    var host: String
+    var port: Int
+    var user = ""
+    var password = ""
+    /// Nil: the connection has no TLS.
+    var tls: TLSFiles?
+
+    package init(_ url: RedisURL) {
+        host = url.host
+        port = url.port
+        user = url.user
+        password = url.password
+        guard url.isTLS else { return }
+        // The names of redis-py.
+        func file(_ name: String) -> String { url.parameters.first { $0.name == name }?.value ?? "" }
+        tls = TLSFiles(
+            authorities: file("ssl_ca_certs"),
+            certificate: file("ssl_certfile"),
+            key: file("ssl_keyfile")
+        )
+    }
+
+    package var name: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
+
+    /// The command that logs in, or nil if there is no password.
+    var login: [[UInt8]]? {
+        password.isEmpty
+            ? nil : (["AUTH"] + (user.isEmpty ? [] : [user]) + [password]).map { Array($0.utf8) }
+    }
+}
+
+extension RedisEndpoint {
+    /// The ports for Redis clients, in the order of the nodes.
+    package static func all(of configuration: ClusterConfiguration) -> [RedisEndpoint] {
+        configuration.nodes.filter { $0.respPort != 0 }.map { node in
+            var url = RedisURL()
+            (url.host, url.port) = (node.host, node.respPort)
+            url.password = configuration.resp.password.text
+            url.isTLS = configuration.needsTLS(node)
+            return RedisEndpoint(url)
+        }
+    }
+}

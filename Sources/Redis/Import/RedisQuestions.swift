@@ -1,0 +1,45 @@
+import Glibc
+import RESP
+import RedisImport
+
+/// A connection that waits for each answer.
+package final class RedisQuestions {
+    package let endpoint: RedisEndpoint
+    private let socket: ImportSocket
+    private var session = QuestionSession()
+
+    package init(_ endpoint: RedisEndpoint) throws(ImportSocketError) {
+        self.endpoint = endpoint
+        socket = try ImportSocket(endpoint)
+        if let login = endpoint.login, let error = try ask([login])[0].errorText {
+            throw ImportSocketError(description: error)
+        }
+    }
+
+    package func ask(_ words: String...) throws(ImportSocketError) -> RESPValue {
+        try ask([words.map { Array($0.utf8) }])[0]
+    }
+
+    /// Sends all commands at once, and returns their answers.
+    package func ask(_ commands: [[[UInt8]]], seconds: Int32 = 30) throws(ImportSocketError) -> [RESPValue] {
+        session.send(commands)
+        var replies: [RESPValue] = []
+        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 64 << 10, alignment: 16)
+        defer { buffer.deallocate() }
+        while replies.count < commands.count {
+            try socket.send(&session.output)
+            var ready = pollfd(fd: socket.descriptor, events: Int16(POLLIN), revents: 0)
+            if socket.isSending { ready.events |= Int16(POLLOUT) }
+            let count = poll(&ready, 1, seconds * 1000)
+            if count < 0, errno == EINTR { continue }
+            guard count > 0 else { throw ImportSocketError(description: "\(endpoint.name) does not answer") }
+            guard let bytes = try socket.receive(buffer) else { continue }
+            do {
+                replies += try session.receive(bytes)
+            } catch {
+                throw ImportSocketError(description: "\(endpoint.name) is no Redis server")
+            }
+        }
+        return replies
+    }
+}

@@ -1,0 +1,51 @@
+import Admin
+import Broker
+import ClusterConfiguration
+import Hubs
+import Logging
+import PeerProtocol
+import Primitives
+import RESP
+import RedisTakeover
+import Rooms
+
+/// Connects `TakeoverRun` to a node's records, log and Redis adapter.
+struct NodeTakeoverHost: TakeoverHost {
+    let node: NodeRuntime
+    let report: NodeReport
+
+    var configuration: ClusterConfiguration { node.configuration }
+    var members: [ClusterNode] { node.members.list.nodes }
+
+    func featureLevel() async -> UInt16 { await node.takeover.featureLevel() }
+    func isClusterHealthy() async -> Bool { await report.status().health?.healthy ?? true }
+    func source() async -> (any TakeoverSource)? { await node.takeover.bridge() }
+    func record() async -> Takeover? { await node.takeover.record() }
+
+    func replace(_ expected: Takeover, by wanted: Takeover?) async throws -> Bool {
+        switch await node.takeover.replace(expected, by: wanted) {
+        case .done: true
+        case .outdated: false
+        case .failed(let reason): throw TakeoverRefusal(reason)
+        }
+    }
+
+    func store(_ parts: [(room: RoomName, part: [UInt8])]) async -> [Result<PublishOutcome, RequestError>] {
+        await node.takeover.store(parts)
+    }
+
+    func logFailure(_ error: any Error) {
+        node.events.append(kind: "redis", "the takeover was given up: \(error)")
+        node.logger.warning("the takeover was given up", metadata: ["reason": "\(error)"])
+    }
+}
+
+extension RedisBridge: TakeoverSource {}
+
+extension NodeService {
+    /// Returns the handler for `/takeover`.
+    static func takeoverRoute(_ node: NodeRuntime, _ report: NodeReport) -> @Sendable (Bool) async -> TakeoverReport {
+        let run = TakeoverRun(NodeTakeoverHost(node: node, report: report))
+        return { await run.answer(begins: $0) }
+    }
+}

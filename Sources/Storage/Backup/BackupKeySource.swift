@@ -1,0 +1,44 @@
+import BackupEngine
+import Console
+
+/// Where the encryption key comes from. It is loaded for every backup, so it can be rotated while `--every` runs.
+package struct BackupKeySource {
+    private static let variable = "VENCEJO_BACKUP_KEY"
+
+    private let keyFile: String?
+    private let requireEncryption: Bool
+
+    package init(keyFile: String?, requireEncryption: Bool) {
+        (self.keyFile, self.requireEncryption) = (keyFile, requireEncryption)
+    }
+
+    package func load() throws -> BackupKeys {
+        let key = try key()
+        guard key != nil || !requireEncryption else {
+            throw BackupFailure("--require-encryption needs --key-file or $\(BackupKeySource.variable)")
+        }
+        return BackupKeys(key: key, isRequired: requireEncryption)
+    }
+
+    private func key() throws -> BackupKey? {
+        let text: [UInt8]
+        if let keyFile {
+            do {
+                // Not by `PosixDisk`, which opens files for writing, too: a key is often read-only.
+                text = try BackupSource(keyFile).next()
+            } catch {
+                throw BackupFailure("the key cannot be read: \(error)")
+            }
+        } else if let value = ProcessEnvironment.all[BackupKeySource.variable] {
+            text = Array(value.utf8)
+        } else {
+            return nil
+        }
+        guard let key = BackupKey(text) else {
+            throw BackupFailure(
+                "\(keyFile ?? "$" + BackupKeySource.variable) is no key: make one with openssl rand -base64 32"
+            )
+        }
+        return key
+    }
+}
