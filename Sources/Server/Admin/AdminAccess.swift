@@ -6,14 +6,14 @@ import SystemOpenSSL
 import WebSocket
 
 /// Who may use the admin port. Requests have a password as `Authorization: Bearer …`, or as `Basic …` with any user, or
-/// the token of an operator as `Bearer …`. Operators may also show a certificate when they connect.
+/// the token of an operator as `Bearer …`. Operators may also present a certificate when they connect.
 package struct AdminAccess: Sendable {
-    /// Operators with names of their own, whose roles say what they may do. A token names its roles. Those of a
+    /// Named operators, whose roles determine what they may do. A token names its roles. Those of a
     /// certificate are the organizations in its subject.
     package struct Operators: Sendable {
         private let verifier: (any TokenVerifier)?
         private let revocations: @Sendable () -> Revocations
-        /// The roles that give each right.
+        /// The roles that grant each permission.
         private let roles: [(right: Right, names: [String])]
 
         /// - Parameters:
@@ -53,7 +53,7 @@ package struct AdminAccess: Sendable {
     /// Who has sent a request.
     struct Sender {
         var right: Right
-        /// Empty if nobody knows. Only a token or a certificate proves it, because operators share the password.
+        /// Empty if unknown. Only a token or a certificate proves it, because operators share the password.
         var user = ""
     }
 
@@ -64,7 +64,7 @@ package struct AdminAccess: Sendable {
         case read
         /// Requests that change something.
         case operate
-        /// Requests whose effect nobody can undo, or that change keys.
+        /// Irreversible requests, and those that rotate gossip keys.
         case own
 
         static func < (one: Right, other: Right) -> Bool { one.rawValue < other.rawValue }
@@ -74,7 +74,7 @@ package struct AdminAccess: Sendable {
     private let readPassword: [UInt8]
     private let operators: Operators?
 
-    /// Empty texts are no passwords. Without passwords and operators, everybody may do everything.
+    /// An empty string means no password. Without passwords and operators, everybody may do everything.
     package init(password: String = "", readPassword: String = "", operators: Operators? = nil) {
         self.password = Array(password.utf8)
         self.readPassword = Array(readPassword.utf8)
@@ -83,7 +83,7 @@ package struct AdminAccess: Sendable {
 
     /// What the request for `path` needs. `path` has no `/nodes/<name>` in front.
     static func need(isPost: Bool, path: String) -> Right {
-        // A backup has everybody's messages, and the passwords' digests.
+        // A backup contains all messages and password hashes.
         if path.hasPrefix(AdminDispatcher.backup) { return .own }
         // Nodes send these to each other. They can put anybody into any room.
         if path.hasPrefix(AdminDispatcher.sessions) { return .own }
@@ -91,7 +91,7 @@ package struct AdminAccess: Sendable {
         return path == "/metrics" || path.hasPrefix("/health/") ? .monitor : .read
     }
 
-    /// A certificate and a password or token may give different rights. The higher one holds.
+    /// A certificate and a password or token may grant different permissions. The higher one applies.
     func sender(_ head: HTTPRequestHead, _ certificate: CertificateHolder?, at time: Timestamp) -> Sender {
         let basic = AdminAccess.basic(head)
         let user = basic.map { String(decoding: $0.user, as: UTF8.self) } ?? ""

@@ -12,21 +12,22 @@ final class AdminConnection: ChannelDuplexHandler {
     typealias OutboundIn = Never
     typealias OutboundOut = ByteBuffer
 
-    /// Sent when the service stops. The connection closes after the response in progress, or at once if there is none.
-    struct Farewell: Sendable {}
+    /// Sent when the service stops. The connection closes after the response in progress, or immediately if there is
+    /// none.
+    struct Shutdown: Sendable {}
 
     private enum Phase {
         case head(HTTPRequestParser)
         case body(HTTPRequestHead, HTTPBodyReader)
         case answering
-        /// The client has not taken the whole response yet.
+        /// The client has not read the whole response yet.
         case sending
         /// The last response is sent. What the client sends from here on is dropped.
         case ending
     }
 
     /// A client that keeps its side open after the last response is disconnected after this time.
-    private static let endingTime = TimeAmount.seconds(2)
+    private static let lingerTime = TimeAmount.seconds(2)
 
     /// The response header with the id of the request.
     private static let requestHeader = "X-Request-ID"
@@ -130,7 +131,7 @@ final class AdminConnection: ChannelDuplexHandler {
 
     // MARK: Responses
 
-    /// Answers a request that cannot be read to its end, so that nobody knows where the next one would begin.
+    /// Answers a request that cannot be parsed, and closes the connection, since the start of the next one is unknown.
     private func refuse(_ reply: AdminReply, _ context: ChannelHandlerContext) {
         isLast = true
         send(reply, to: nil, context)
@@ -181,7 +182,7 @@ final class AdminConnection: ChannelDuplexHandler {
         guard !isInputClosed else { return context.close(promise: nil) }
         context.close(mode: .output, promise: nil)
         let bound = NIOLoopBound(context, eventLoop: context.eventLoop)
-        context.eventLoop.scheduleTask(in: AdminConnection.endingTime) { bound.value.close(promise: nil) }
+        context.eventLoop.scheduleTask(in: AdminConnection.lingerTime) { bound.value.close(promise: nil) }
     }
 
     // MARK: Events
@@ -191,9 +192,9 @@ final class AdminConnection: ChannelDuplexHandler {
         case ChannelEvent.inputClosed as ChannelEvent:
             isInputClosed = true
             closeAfterResponse(context)
-        case is Farewell: closeAfterResponse(context)
+        case is Shutdown: closeAfterResponse(context)
         case is IdleStateHandler.IdleStateEvent:
-            // Nobody reads the response, or sends the next request.
+            // The client is neither reading the response nor sending another request.
             if case .answering = phase { break }
             context.close(promise: nil)
         default: context.fireUserInboundEventTriggered(event)

@@ -24,7 +24,7 @@ package struct AdminDispatcher: Sendable {
         inner.target = target
         if name == routes.node { return await answerHere(inner) }
         guard let pass = routes.pass else {
-            return refusal(502, "\(routes.node) does not run in cluster mode and reaches no other node")
+            return refusal(502, "\(routes.node) does not run in cluster mode and cannot reach other nodes")
         }
         return await pass(name, inner)
     }

@@ -8,7 +8,7 @@ import WebSocket
 /// Who is at the other end of a connection to the admin port.
 struct AdminPeer: Sendable {
     var address: String
-    /// Nil: the client has shown no certificate.
+    /// Nil: the client presented no certificate.
     var certificate: CertificateHolder?
 }
 
@@ -51,11 +51,11 @@ struct AdminHandler: Sendable {
                 ]
             )
         }
-        let isStranger = reply.status == 401
-        let what = isStranger ? String(target.prefix(200)) : target
+        let isUnauthenticated = reply.status == 401
+        let what = isUnauthenticated ? String(target.prefix(200)) : target
         var entry = AuditLog.Entry(isCommand ? .command : .query, what: what, client: client.address)
-        // A wrong user may be a password in the wrong place.
-        if !isStranger { entry.user = sender.user }
+        // After a failed login, the user name may be a password typed into the wrong field.
+        if !isUnauthenticated { entry.user = sender.user }
         entry.request = request
         entry.status = reply.status
         audit?.write(entry)
@@ -94,7 +94,7 @@ struct AdminHandler: Sendable {
         // The node serves no web pages that send commands. A request with an `Origin` comes from a foreign page in an
         // operator's browser, which can reach this port.
         if isPost, head.fields.first("origin") != nil {
-            return dispatcher.refusal(403, "commands are not taken from web pages")
+            return dispatcher.refusal(403, "commands are not accepted from web pages")
         }
         guard right >= AdminHandler.need(target, isPost: isPost) else {
             switch right {

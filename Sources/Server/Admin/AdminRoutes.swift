@@ -10,7 +10,7 @@ package struct AdminRoutes: Sendable {
     package var live: @Sendable () async -> HealthReport
     /// Whether the node should get traffic. False while it starts, drains, is full or reaches no majority.
     package var ready: @Sendable () async -> HealthReport
-    /// Whether the whole cluster is well, and the same JSON object as `status`, which says what is wrong.
+    /// Whether the whole cluster is healthy, and the same JSON object as `status`, which says what is wrong.
     package var cluster: @Sendable () async -> (isHealthy: Bool, json: String)
     /// The state of the external Redis, as a JSON object. `AdminRoutes.redisDisabled` if there is none.
     package var redis: @Sendable () async -> String
@@ -31,15 +31,15 @@ package struct AdminRoutes: Sendable {
     package var backup: (@Sendable (_ operation: String, [String: String]) async -> Result<[UInt8], BackupRefusal>)?
     /// Answers the calls of `vencejo restore --rooms`. Nil if the node keeps no data.
     package var rooms: (@Sendable (_ body: [UInt8]) async -> Result<[UInt8], BackupRefusal>)?
-    /// Says how far the takeover of the rooms from Redis is, and with `begins`, finishes it. Nil in Redis mode.
+    /// Reports the progress of the takeover from Redis. With `begins`, also starts its final phase. Nil in Redis mode.
     package var takeover: (@Sendable (_ begins: Bool) async -> TakeoverReport)?
     /// Reports the use of the cluster-wide quotas, with one user or those who have the most connections.
     package var quotas: @Sendable (_ user: String?) -> QuotaReport = { _ in QuotaReport() }
     /// Lists the cluster's clients, or disconnects some.
     package var clients: (@Sendable (_ disconnects: Bool, [String: String]) async -> CommandOutcome)?
-    /// Answers `/sessions/<method>`, this node's part of a call about connections. Returns nil for a wrong one.
+    /// Answers `/sessions/<method>`, this node's part of a call about connections. Returns nil for an invalid call.
     package var sessions: (@Sendable (_ method: String, _ body: [UInt8]) async -> [UInt8]?)?
-    /// Why the node takes no part in its cluster yet. If set, it answers everything but liveness and readiness.
+    /// Why the node has not joined its cluster yet. If set, it is the reply to all but liveness and readiness checks.
     private(set) var waitingReason: (@Sendable () async -> String)?
 
     package init(
@@ -89,7 +89,7 @@ package struct AdminRoutes: Sendable {
         waitingReason = reason
     }
 
-    /// How the reason of a waiting node begins.
+    /// The prefix by which commands recognize a waiting node's reason.
     package static func waiting(_ node: String) -> String { "\(node) is waiting" }
 
     /// The answer to `/health/redis` if Redis is disabled. In standalone mode it has the text that existing monitors

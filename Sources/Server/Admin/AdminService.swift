@@ -12,7 +12,7 @@ import SystemOpenSSL
 /// | `GET /metrics` | Prometheus text |
 /// | `GET /health/live` | 200, or 503 with the reason |
 /// | `GET /health/ready` | 200, or 503 with the reason |
-/// | `GET /health/cluster` | as `/status`, with status 503 if the cluster is not well |
+/// | `GET /health/cluster` | as `/status`, with status 503 if the cluster is unhealthy |
 /// | `GET /health/redis`, `/status` | JSON |
 /// | `GET /gossip/keys`, `POST /gossip/keys` | JSON: the keyring after the request; see `GossipKeysRequest` |
 /// | `POST /drain?budget=30s`, `/undrain` | JSON: the state of the drain; 400, 409 with the reason |
@@ -38,9 +38,9 @@ package actor AdminService {
     private static let connectionsMax = 64
     private static let idleTime = TimeAmount.seconds(30)
     /// When the service stops, a client that is still reading a response is disconnected after this time.
-    private static let farewellTime = TimeAmount.seconds(2)
+    private static let shutdownTimeout = TimeAmount.seconds(2)
 
-    /// TLS for the port. Clients of this machine may always do without.
+    /// TLS for the port. Local clients may always use plaintext.
     package struct Security: Sendable {
         /// For new connections.
         private let context: @Sendable () -> TLSContext
@@ -143,8 +143,8 @@ package actor AdminService {
         try? await listener.close()
         let open = clients.all
         for client in open {
-            client.pipeline.fireUserInboundEventTriggered(AdminConnection.Farewell())
-            client.eventLoop.scheduleTask(in: AdminService.farewellTime) { client.close(promise: nil) }
+            client.pipeline.fireUserInboundEventTriggered(AdminConnection.Shutdown())
+            client.eventLoop.scheduleTask(in: AdminService.shutdownTimeout) { client.close(promise: nil) }
         }
         for client in open { try? await client.closeFuture.get() }
     }

@@ -22,24 +22,24 @@ package final class AuditLog: @unchecked Sendable {
             case acl
             /// A message to an audited room.
             case publish
-            /// A subscription to an audited room, or a look at its history.
+            /// A subscription to an audited room, or a read of its history.
             case read
             /// A command that names an audited key.
             case key
             /// A client that was turned away or disconnected.
             case refusal
-            /// Lines are missing, because they came faster than the disk took them.
+            /// Lines are missing, because they arrived faster than they could be written.
             case overflow
         }
 
         package let subject: Subject
         /// What was done, without secrets.
         package var what: String
-        /// Who did it, if somebody has proved that.
+        /// Who did it, if authenticated.
         package var user = ""
         /// Who the client says it is.
         package var unprovenUser = ""
-        /// The way in, if it is not a WebSocket or the admin port.
+        /// The protocol, if it is not a WebSocket or the admin port.
         package var via = ""
         /// The address from which it came.
         package var client: String
@@ -72,17 +72,17 @@ package final class AuditLog: @unchecked Sendable {
     private var descriptor: Int32
     private var size: Int
     private var last: String
-    /// The file is full, and another one could not be begun.
+    /// The file is full, and could not be rotated.
     private var keepsFullFile = false
 
     private struct Waiting {
         var entries: [(entry: Entry, time: Date)] = []
         /// The rows of `entries`, if repeats are counted.
         var rows: [Entry: Int] = [:]
-        /// Entries that came while there were too many.
+        /// Entries dropped because the queue was full.
         var left: UInt64 = 0
         var isScheduled = false
-        /// Entries that are in no file.
+        /// Entries that were never written.
         var lost: UInt64 = 0
     }
 
@@ -112,7 +112,7 @@ package final class AuditLog: @unchecked Sendable {
         // What follows the last line end was being written when the process was killed.
         size = content.lastIndex(of: UInt8(ascii: "\n")).map { $0 + 1 } ?? 0
         let lines = content[..<size].split(separator: UInt8(ascii: "\n"))
-        // A file that was just begun continues the one before it.
+        // Right after a rotation, the chain continues from the previous file.
         let before = lines.last ?? AuditLog.read(path + ".1")?.split(separator: UInt8(ascii: "\n")).last
         last = before.map { AuditLog.digest(Array($0)) } ?? ""
         if size < content.count { ftruncate(descriptor, off_t(size)) }
@@ -120,7 +120,7 @@ package final class AuditLog: @unchecked Sendable {
 
     deinit { close(descriptor) }
 
-    /// Returns at once. The line is on the disk soon after.
+    /// Returns immediately. The line is written in the background.
     package func write(_ entry: Entry) {
         let time = Date()
         let mustSchedule = waiting.withLock { waiting in
@@ -155,7 +155,7 @@ package final class AuditLog: @unchecked Sendable {
         }
         if left > 0 {
             entries.append((Entry(.overflow, what: "\(left) lines are missing", client: ""), Date()))
-            onFailure("\(path): \(left) lines came faster than the disk takes them")
+            onFailure("\(path): \(left) lines arrived faster than they could be written")
         }
         // All lines for one file are written together.
         var rest = entries[...]
@@ -212,8 +212,8 @@ package final class AuditLog: @unchecked Sendable {
         do throws(Failure) {
             next = try AuditLog.open(path)
         } catch {
-            // Told once, and not for each line that follows.
-            if !keepsFullFile { onFailure("no new file is begun: \(error)") }
+            // Report this once, not for every subsequent line.
+            if !keepsFullFile { onFailure("cannot rotate the file: \(error)") }
             keepsFullFile = true
             return
         }
@@ -247,11 +247,11 @@ package final class AuditLog: @unchecked Sendable {
                 let line = Array(line)
                 let mark = Array("\"previous\":\"".utf8)
                 guard let start = line.indices.last(where: { line[$0...].starts(with: mark) }) else {
-                    throw Failure(description: "\(path), line \(index + 1): it is not complete")
+                    throw Failure(description: "\(path), line \(index + 1): the line is incomplete")
                 }
                 let previous = String(decoding: line[(start + mark.count)...].dropLast(2), as: UTF8.self)
                 if let last, previous != last {
-                    throw Failure(description: "\(path), line \(index + 1): what was before it has been changed")
+                    throw Failure(description: "\(path), line \(index + 1): the preceding lines have been changed")
                 }
                 if last == nil { checked.lacksEarlierLines = !previous.isEmpty }
                 last = digest(line)
@@ -263,7 +263,8 @@ package final class AuditLog: @unchecked Sendable {
 
     package struct Checked: Equatable, Sendable {
         package var lines = 0
-        /// Other lines were before these. Usually, they are in older files, which may have been removed.
+        /// The chain starts before these lines. The earlier ones are usually in older files, which may have been
+        /// removed.
         package var lacksEarlierLines = false
 
         package init(lines: Int = 0, lacksEarlierLines: Bool = false) {

@@ -5,7 +5,7 @@ import Logging
 ///
 ///     {"time":"2026-12-22T08:15:03.120Z","level":"notice","node":"n1","source":"Node","message":"node is up"}
 ///
-/// A message's own details cannot take the names of the first five members.
+/// Metadata keys that collide with these five fields get a trailing underscore.
 package struct JSONLogHandler: LogHandler {
     private let label: String
     package var logLevel = Logger.Level.trace

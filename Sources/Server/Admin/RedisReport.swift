@@ -1,7 +1,7 @@
 import FoundationEssentials
 
-/// What a node reports about Redis: the objects that `RedisWebSocketManager` returns, with the same keys, and the state
-/// of the connections.
+/// What a node reports about Redis: the objects that the Python class `RedisWebSocketManager` gives to existing
+/// monitors, with the same keys, and the state of the connections.
 package struct RedisReport: Codable, Sendable {
     /// The result of `RedisWebSocketManager.get_status`.
     package struct Status: Codable, Sendable, Equatable {

@@ -55,7 +55,7 @@ package struct StatusReport: Codable, Sendable {
         package var rooms: Int
         package var degraded: Bool
         package var faulty: Bool
-        /// The number of up-to-date copies that it lacks. Nil below feature level 3.
+        /// The number of up-to-date replicas that it lacks. Nil below feature level 3.
         package var missingCopies: Int?
 
         package init(
@@ -89,15 +89,16 @@ package struct StatusReport: Codable, Sendable {
 
     /// The condition of the whole cluster, as far as the reporting node knows it.
     package struct Health: Codable, Sendable {
-        /// Every partition has an owner, room on a disk, and all of its copies.
+        /// Every partition has an owner, disk space, and all of its replicas.
         package var healthy: Bool
         /// What is wrong. Empty if healthy.
         package var reason: String
-        /// The number of copies that are missing or not up to date. Nil below feature level 3, and in Redis mode.
+        /// The number of replicas that are missing or not up to date. Nil below feature level 3, and in Redis mode.
         package var missingCopies: Int?
-        /// Copies differ, or nodes run as different clusters. Only an operator can end that. Nil from older programs.
+        /// Replicas have diverged, or there is a split brain. Only an operator can resolve that. Nil from older
+        /// versions.
         package var hasConflict: Bool?
-        /// Some partitions refuse writes for lack of disk space. Nil from older programs.
+        /// Some partitions refuse writes for lack of disk space. Nil from older versions.
         package var hasFullDisks: Bool?
 
         package init(_ problems: [String], missingCopies: Int?, hasConflict: Bool = false, hasFullDisks: Bool = false) {
@@ -117,7 +118,7 @@ package struct StatusReport: Codable, Sendable {
         package var owners: Int
         /// The number of open client connections of all kinds.
         package var clients: Int
-        /// The number of clients told to go so far.
+        /// The number of clients asked to leave so far.
         package var moved: Int
         /// The number of clients disconnected at the end of the budget.
         package var cut: Int
@@ -162,7 +163,7 @@ package struct StatusReport: Codable, Sendable {
             package var hot: Bool
             /// Its busiest rooms, with the estimated number of publishes per second.
             package var rooms: [Name]
-            /// Its busiest keys, with the estimated number of commands per second. Former versions do not send them.
+            /// Its busiest keys, with the estimated number of commands per second. Older versions do not send them.
             package var keys: [Name]?
 
             package init(
@@ -243,7 +244,7 @@ package struct StatusReport: Codable, Sendable {
     /// Whether the node should get clients, and if not, why.
     package var ready: Bool
     package var reason: String
-    /// Nil from former versions, and in Redis mode.
+    /// Nil from older versions, and in Redis mode.
     package var health: Health?
     package var degraded: Bool
     package var diskHealthy: Bool
@@ -254,7 +255,7 @@ package struct StatusReport: Codable, Sendable {
     package var placementEpoch: UInt64
     /// The version of the placement table. Nil from older nodes.
     package var placementVersion: UInt64?
-    /// The feature level that the cluster has agreed on. Nil from programs that do not know feature levels.
+    /// The feature level that the cluster has agreed on. Nil from versions that do not know feature levels.
     package var featureLevel: Int?
     package var connections: Int
     package var sessions: Int

@@ -1,6 +1,6 @@
 import FoundationEssentials
 
-/// How far the takeover of the rooms from Redis is: the answer to `/takeover`.
+/// The progress of the takeover from Redis: the answer to `/takeover`.
 package struct TakeoverReport: Codable, Sendable, Equatable {
     package enum State: String, Codable, Sendable {
         /// The rooms are in Redis, and this node does not copy them.
@@ -8,18 +8,18 @@ package struct TakeoverReport: Codable, Sendable, Equatable {
         case copying
         /// Guaranteed publishes wait while the rest is copied.
         case paused
-        /// The rooms are the cluster's.
+        /// The cluster has taken over the rooms.
         case done
     }
 
     package var state: State
-    /// Of the last pass over the rooms.
+    /// Counted in the last pass over the rooms.
     package var rooms = 0
     package var consumers = 0
-    /// Of all passes.
+    /// Counted across all passes.
     package var messages = 0
     package var pauseMilliseconds: Int?
-    /// Why the last attempt at this node was given up.
+    /// Why the last attempt at this node was aborted.
     package var failure: String?
 
     package init(state: State) { self.state = state }

@@ -44,7 +44,7 @@ package struct ClusterConfiguration: Sendable, Equatable {
     /// The node with this `id`.
     package func node(id: String) -> Node? { nodes.first { $0.id == id } }
 
-    /// The number of copies of each partition: the configured factor, or 1 in standalone mode.
+    /// The number of replicas of each partition: the configured factor, or 1 in standalone mode.
     package var replicationFactor: Int { mode == .cluster ? cluster.replicationFactor : 1 }
 
     /// The nodes of the cluster: all of them in cluster mode, otherwise only `node` itself.
@@ -69,7 +69,7 @@ package struct ClusterConfiguration: Sendable, Equatable {
     /// The policy for a room.
     package func namespace(for room: some Collection<UInt8>) -> Namespace { namespaces[namespaceIndex(for: room)] }
 
-    /// The audit log says who uses retained rooms.
+    /// Whether the audit log records who uses retained rooms.
     package var auditsRooms: Bool { admin.auditsRooms && namespaces.contains { $0.deliveryClass == .retained } }
 
     /// The heartbeat profile of a namespace.

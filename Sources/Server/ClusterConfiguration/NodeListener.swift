@@ -1,5 +1,5 @@
-/// A port on which a node listens. What must hold for all ports is derived from `Kind`, so that the compiler names
-/// each place that a new one concerns.
+/// A port on which a node listens. What must hold for all ports is derived from `Kind`, so that the compiler points out
+/// every place that must handle a new one.
 package struct NodeListener: Sendable, Equatable {
     /// The raw value is the setting with the port.
     package enum Kind: String, CaseIterable, Sendable {
@@ -66,7 +66,7 @@ extension ClusterConfiguration {
         }
     }
 
-    /// Other machines reach a Redis port of the node, and there is no password. Nobody is the user `default` then.
+    /// Whether the Redis user `default` is disabled, because the node has a public Redis port but no password.
     package func locksDefaultRedisUser(of node: Node) -> Bool {
         resp.password.isEmpty && mode != .redis
             && listeners(of: node).contains { $0.audience == .redisClients && $0.isPublic }

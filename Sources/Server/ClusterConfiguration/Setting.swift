@@ -248,7 +248,7 @@ extension Setting {
         )
     }
 
-    /// A text of at most `limit` UTF-8 bytes without control characters.
+    /// A string of at most `limit` UTF-8 bytes without control characters.
     static func text(
         _ key: String,
         _ path: Path<String>,
@@ -277,7 +277,7 @@ extension Setting {
         )
     }
 
-    /// A text that must not appear in messages, status or logs.
+    /// A string that must not appear in messages, status or logs.
     static func secret(_ key: String, _ path: Path<Secret>, _ documentation: String) -> Setting {
         Setting(
             key: key,

@@ -13,7 +13,7 @@ extension ClusterConfiguration {
         return keys
     }
 
-    /// One line `key = value` for each setting that is in force. Of secrets, they only show whether they are set.
+    /// One line `key = value` for each setting that is in force. Secrets only show whether they are set.
     package var lines: [String] { withoutURLSecrets.renderedLines }
 
     private var renderedLines: [String] {

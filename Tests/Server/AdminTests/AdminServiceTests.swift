@@ -47,7 +47,7 @@ private func ask(
     )
 }
 
-/// Sends `text`, says that this was all where `halfCloses`, and reads until the port closes the connection. Blocks.
+/// Sends `text`, shuts down the sending side if `halfCloses`, and reads until the port closes the connection. Blocks.
 private func exchange(_ port: Int, _ text: String, halfCloses: Bool = false) throws -> String {
     let client = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
     defer { close(client) }
@@ -162,7 +162,7 @@ private func service(
         await admin.stop()
     }
 
-    @Test("a token for a subscription opens nothing here, whatever roles it has")
+    @Test("a token for a subscription grants nothing here, whatever roles it has")
     func subscriptionToken() async throws {
         let operators = AdminAccess.Operators(Verifier(), readRoles: [], operateRoles: ["sre"])
         let admin = service(access: AdminAccess(operators: operators))
@@ -261,7 +261,7 @@ private func service(
         await admin.stop()
     }
 
-    @Test("a node that is not ready says 503 and why")
+    @Test("a node that is not ready returns 503 with a reason")
     func notReady() async throws {
         let admin = service(ready: .unhealthy("no \"quorum\""))
         let port = try await admin.start()
@@ -274,7 +274,7 @@ private func service(
         await admin.stop()
     }
 
-    @Test("what is wrong with the cluster makes /health/cluster fail, and leaves the node ready")
+    @Test("a cluster-wide problem makes /health/cluster fail, and leaves the node ready")
     func unhealthyCluster() async throws {
         let admin = service(isHealthy: false)
         let port = try await admin.start()
@@ -346,7 +346,7 @@ private func service(
         await admin.stop()
     }
 
-    @Test("a backup has everybody's data, so it needs the highest right, to read it as well")
+    @Test("a backup has everybody's data, so it needs the highest permission, even for reads")
     func backups() async throws {
         let admin = service(access: AdminAccess(password: "all", readPassword: "to look"))
         let port = try await admin.start()
@@ -359,7 +359,7 @@ private func service(
         await admin.stop()
     }
 
-    @Test("the gossip's keyring is shown and changed by JSON; anything else is refused with a reason")
+    @Test("the gossip keyring is read and changed through JSON; anything else is refused with a reason")
     func gossipKeys() async throws {
         let plain = service()
         let without = try await ask(try await plain.start(), "/gossip/keys")
@@ -407,7 +407,7 @@ private func service(
         for bad in ["", "{}", "[]", #"{"operation":"use","key":"ab"}"#, #"{"operation":"burn","key":"ab"}"#] {
             #expect(try await post(bad).status == 400, "\(bad)")
         }
-        // What a page in a browser may send without being asked first.
+        // What a web page can send without a CORS preflight.
         #expect(try await post(#"{"operation":"install","key":"ab"}"#, type: "text/plain").status == 415)
         #expect(try await post(String(repeating: " ", count: 5000)).status == 413)
         let put = try await post("{}", method: "PUT")
@@ -415,7 +415,7 @@ private func service(
         await admin.stop()
     }
 
-    @Test("commands are taken by POST, with their reasons when they are not, and never from a web page")
+    @Test("commands need POST, explain their failures, and are never accepted from a web page")
     func commands() async throws {
         let admin = service()
         let port = try await admin.start()
@@ -433,7 +433,7 @@ private func service(
         await admin.stop()
     }
 
-    @Test("a request for a named node is answered by that node only, and every answer says whose it is")
+    @Test("a request for a named node is answered by that node only, and every answer names its node")
     func namedNode() async throws {
         let admin = service { name, request in
             guard name == "n2" else { return AdminReply(refusing: 502, "n1 has no link to \(name)", by: "n1") }
@@ -463,7 +463,7 @@ private func service(
 
         let alone = service()
         let unknown = try await ask(try await alone.start(), "/nodes/n2/status")
-        #expect(unknown.status == 502 && unknown.body.contains("reaches no other node"))
+        #expect(unknown.status == 502 && unknown.body.contains("cannot reach other nodes"))
         await alone.stop()
     }
 
@@ -478,7 +478,7 @@ private func service(
         await admin.stop()
     }
 
-    @Test("requests of one packet are answered in order up to the last one; nothing behind it is done", .ownThread)
+    @Test("pipelined requests are answered in order, and none runs after the closing one", .ownThread)
     func pipeline() async throws {
         let admin = service()
         let port = try await admin.start()

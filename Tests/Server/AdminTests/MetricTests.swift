@@ -8,7 +8,7 @@ import Testing
         var lag: Double?
     }
 
-    @Test("a metric adds up what shards count, names its labels behind the node's, and is left out without a value")
+    @Test("a metric adds up what shards count, puts its labels after the node's, and is left out without a value")
     func writing() {
         let metrics: [Metric<[Shard]>] = [
             .counter("sent_total", "Sent.", sum: \.sent),

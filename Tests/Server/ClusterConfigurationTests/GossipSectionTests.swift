@@ -41,7 +41,7 @@ import Testing
         }
     }
 
-    @Test("the defaults are those of the core, but for what the core leaves open")
+    @Test("the defaults match those of the SWIM core, except where it has none")
     func defaults() {
         #expect(ClusterConfiguration.Gossip().swim == SWIMSettings())
     }
@@ -85,7 +85,7 @@ import Testing
         #expect(try problems("max_members = 1501")[0].hasSuffix("gossip.max_members = 1501: must be 2...1500"))
     }
 
-    @Test("times that do not fit each other are refused, with what would fit")
+    @Test("inconsistent timings are refused, with the required bound")
     func times() throws {
         #expect(
             try problems("probe_timeout = \"300ms\"")
@@ -99,13 +99,13 @@ import Testing
         #expect(try problems("push_pull_interval = \"0s\"")[0].contains("must be 1s...1h"))
     }
 
-    @Test("more copies than the file has nodes are for clusters that may get more")
+    @Test("more replicas than nodes are only allowed if the cluster can grow")
     func copies() throws {
         #expect(try problems(copies: 3).isEmpty)
         #expect(try problems("enabled = false", copies: 3)[0].contains("must be at most the number of nodes, 1"))
     }
 
-    @Test("the gossip's port follows the mesh's, and takes no other listener's")
+    @Test("the gossip port follows the mesh port, and must not collide with another listener")
     func ports() throws {
         #expect(try load().nodes[0].gossipPort == 7947)
         #expect(try load(node: "gossip_port = 1234").nodes[0].gossipPort == 1234)
@@ -116,8 +116,8 @@ import Testing
         #expect(
             try problems(node: "mesh_port = 65535")
                 == [
-                    "c.toml: node[0].gossip_port = 0: stands for mesh_port + 1, which is no port after "
-                        + "mesh_port = 65535; name one"
+                    "c.toml: node[0].gossip_port = 0: means mesh_port + 1, which is out of range for "
+                        + "mesh_port = 65535; set it explicitly"
                 ]
         )
     }
@@ -128,8 +128,8 @@ import Testing
         #expect(try load("keys = \"\(key)\"").gossip.keys.text == key)
         #expect(!String(describing: try load("keys = \"\(key)\"")).contains(key))
         for (keys, reason) in [
-            ("abab", "each key must be 64 hexadecimal digits; draw one by openssl rand -hex 32"),
-            (key + ",", "each key must be 64 hexadecimal digits; draw one by openssl rand -hex 32"),
+            ("abab", "each key must be 64 hexadecimal digits; generate one with openssl rand -hex 32"),
+            (key + ",", "each key must be 64 hexadecimal digits; generate one with openssl rand -hex 32"),
             (key + "," + key.uppercased(), "has the same key twice"),
             (Array(repeating: key, count: 9).joined(separator: ","), "has 9 keys; at most 8"),
         ] {
@@ -137,13 +137,13 @@ import Testing
         }
         #expect(
             try problems("seeds = [\"a:b\"]")
-                == ["c.toml: gossip.seeds = \"a:b\": must be host:port, [address]:port or a host alone"]
+                == ["c.toml: gossip.seeds = \"a:b\": must be host:port, [address]:port or a bare host"]
         )
     }
 
     @Test("a seed that cannot be a node's gossip address is refused, with the port that was meant")
     func seeds() throws {
-        let form = "must be host:port, [address]:port or a host alone"
+        let form = "must be host:port, [address]:port or a bare host"
         for (seed, refusal) in [
             ("http://n2:7947", form), ("n2:7947/", form), ("n2:", form), (":7947", form), ("n2:x", form), ("n 2", form),
             ("n2:7947:7948", form), ("[n2]:7947", form), ("[::1", form), ("[::1]7947", form), ("n2:70000", form),

@@ -45,7 +45,7 @@ import Testing
         #expect(mesh.isEncrypted && !ClusterConfiguration.Mesh().isEncrypted)
     }
 
-    @Test("a key without its certificate, or without an authority, is refused, and each missing key is named")
+    @Test("a key without its certificate, or without a CA, is refused, and each missing key is named")
     func incomplete() {
         let rest = "missing; TLS needs mesh.tls_ca, mesh.tls_certificate and mesh.tls_key"
         #expect(problems("") == ["c.toml: mesh.tls_ca: \(rest)", "c.toml: mesh.tls_certificate: \(rest)"])

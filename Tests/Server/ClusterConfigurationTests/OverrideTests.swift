@@ -73,7 +73,7 @@ import Testing
             "VENCEJO_LIMITS_ENV_SIZE": "1", "VENCEJO_PORT_HTTP_TCP": "1", "VENCEJO_SERVICE": "x",
         ]
         environment.merge(misspelt) { $1 }
-        // Docker tells of a link by all of its variables.
+        // Docker sets all of these variables for a link.
         environment["VENCEJO_PORT"] = nil
         do {
             _ = try SampleFile.load(environment)
@@ -83,7 +83,7 @@ import Testing
         }
     }
 
-    @Test("values are read as they stand in the file, too, and lists with blanks after their commas")
+    @Test("variables accept TOML syntax, and lists with spaces after their commas")
     func forms() throws {
         let origins = ["https://a.example", "https://b.example"]
         for text in [
@@ -111,7 +111,7 @@ import Testing
         }
     }
 
-    @Test("variables with which the program is built and tested are no settings of a node")
+    @Test("build and test variables are not mistaken for settings")
     func ownVariables() throws {
         let root = URL(filePath: Checkout.root)
         var names: Set<String> = []
@@ -211,7 +211,7 @@ import Testing
         }
     }
 
-    @Test("each key of a key category changes what a reader sees, and what cannot be is refused by name")
+    @Test("each key of a key category takes effect, and invalid values are refused by name")
     func keyCategories() throws {
         func load(_ text: String) throws -> ClusterConfiguration {
             try ClusterConfiguration.load(
@@ -242,7 +242,7 @@ import Testing
         #expect(configuration.differences(from: try load("")) == ["key_category"])
         for (text, problem) in [
             ("ttl = '1h'\nmax_ttl = '1m'", "key_category[prefix \"a\"].ttl = \"1h\": must be at most max_ttl, 1m"),
-            ("[[key_category]]\nprefix = 'a'", "key_category[prefix \"a\"].prefix: there are two of it"),
+            ("[[key_category]]\nprefix = 'a'", "key_category[prefix \"a\"].prefix: is listed twice"),
             ("ttl_spread = 51", "key_category[0].ttl_spread = 51: must be"),
         ] {
             #expect {
@@ -253,7 +253,7 @@ import Testing
         }
     }
 
-    @Test("each key of a namespace changes what a reader sees")
+    @Test("each key of a namespace takes effect")
     func everyKey() throws {
         let configuration = try ClusterConfiguration.load(
             text: """

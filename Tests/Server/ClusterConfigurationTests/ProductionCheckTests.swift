@@ -21,7 +21,7 @@ import Testing
         return configuration
     }
 
-    @Test("a cluster that is closed to strangers has nothing open")
+    @Test("a secured cluster has no findings")
     func closed() { #expect(configuration().listenerOpenings == []) }
 
     @Test("each thing that is open is named by the setting that closes it")
@@ -135,11 +135,11 @@ import Testing
         #expect(local.listenerOpenings == [])
     }
 
-    @Test("a secret with quotation marks or blanks around it is named, because nobody else has these")
+    @Test("a secret with quotation marks or whitespace around it causes a warning")
     func wrapped() {
         for (secret, word) in [
             ("\"0123456789abcdef\"", "quotation mark"), ("'0123456789abcdef'", "quotation mark"),
-            ("0123456789abcdef ", "ends with a blank"), ("\n0123456789abcdef", "begins with a blank"),
+            ("0123456789abcdef ", "ends with whitespace"), ("\n0123456789abcdef", "begins with whitespace"),
         ] {
             let warnings = configuration { $0.auth.tokenSecret = Secret(secret) }.settingWarnings
             #expect(warnings.contains { $0.hasPrefix("auth.token_secret ") && $0.contains(word) }, "\(warnings)")

@@ -11,7 +11,7 @@ import Testing
         )
     }
 
-    @Test("without a word nothing is on, and one switch does not turn the other on")
+    @Test("Redis is off by default, and one switch does not turn the other on")
     func switches() throws {
         let off = try load()
         #expect(!off.redisEnabled && !off.redisPubSubEnabled && off.mode == .cluster)
@@ -72,7 +72,7 @@ import Testing
         #expect(!String(describing: configuration.redis).contains("pw"), "the password is not printed")
     }
 
-    @Test("parameters of the URL are settings, before those of the file, and redis-py's own are passed over")
+    @Test("URL parameters override the file, and those specific to redis-py are ignored")
     func parameters() throws {
         let url =
             "rediss://:pw@cache/0?db=1&socket_timeout=2.5&socket_connect_timeout=0.5&max_connections=30"
@@ -113,7 +113,7 @@ import Testing
         }
     }
 
-    @Test("fewer than three Sentinels, and asynchronous replication, are warned of")
+    @Test("fewer than three Sentinels, and asynchronous replication, cause a warning")
     func warnings() throws {
         let two = try load([:], "cluster.backplane = 'redis'\nredis.sentinels = ['a:26379', 'b:26379']")
         #expect(two.warnings.contains { $0.contains("redis.sentinels") })

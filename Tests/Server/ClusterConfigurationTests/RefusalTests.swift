@@ -19,7 +19,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
         arguments: [
             ("mode = \"cluster\"", "mode = \"kluster\"", "cluster.mode = \"kluster\": must be one of \"cluster\", "),
             ("mode = \"cluster\"", "mode = 3", "cluster.mode = 3: must be one of"),
-            ("mode = \"cluster\"", "mode = \"redis\"", "cluster.mode = \"redis\": say backplane = \"redis\" instead"),
+            ("mode = \"cluster\"", "mode = \"redis\"", "cluster.mode = \"redis\": set backplane = \"redis\" instead"),
             ("name = \"vencejo\"", "nam = \"v\"", "cluster.nam: unknown key; [cluster] has name, id, mode,"),
             ("name = \"vencejo\"", "name = \"a\\nb\"", "cluster.name = \"a\\nb\": must be 1...64 bytes of text"),
             ("partitions = 64", "partitions = 65", "cluster.partitions = 65: must be a power of two"),
@@ -37,8 +37,8 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
             ("./data/n2", "./data/n1", "node[1].data_dir = \"./data/n1\": already the directory of node[0]"),
             ("host = \"127.0.0.1\"", "host = \"0.0.0.0\"", "node[0].host = \"0.0.0.0\": peers cannot dial it"),
             ("host = \"127.0.0.1\"", "host = \"127.0.0.1:8000\"", "\"127.0.0.1:8000\": must be a host without a port"),
-            ("host = \"127.0.0.1\"", "host = \"http://a.example\"", "must be a host alone, without \"http://\""),
-            ("host = \"127.0.0.1\"", "host = \"10.0.0.256\"", "node[0].host = \"10.0.0.256\": is no IP address"),
+            ("host = \"127.0.0.1\"", "host = \"http://a.example\"", "must be a bare host, without \"http://\""),
+            ("host = \"127.0.0.1\"", "host = \"10.0.0.256\"", "node[0].host = \"10.0.0.256\": is not an IP address"),
             (
                 "host = \"127.0.0.1\"", "host = \"[::1]\"",
                 "node[0].host = \"[::1]\": must be an address without brackets"
@@ -55,7 +55,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
             ("heartbeat = \"relaxed\"", "heartbeat = \"lazy\"", ".heartbeat = \"lazy\": must be one of \"critical\", "),
             (
                 "prefix = \"chat_system\"", "prefix = \"ws_broadcast\"",
-                "namespace[prefix \"ws_broadcast\"].prefix: there"
+                "namespace[prefix \"ws_broadcast\"].prefix: is listed twice"
             ),
             ("time = \"7d\"", "time = \"7x\"", ".retention.time = \"7x\": must be a duration such as \"5s\""),
             (
@@ -67,7 +67,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
                 "namespace[prefix \"citizen:notifications\"].retention: best_effort publications are not stored"
             ),
             ("spread = 0.4", "spread = 2", "drain.spread = 2: must be 0.0...1.0"),
-            ("budget = \"30s\"", "budget = \"2h\"", "drain.budget = \"2h\": must be 0s (at once) or 100ms...1h"),
+            ("budget = \"30s\"", "budget = \"2h\"", "drain.budget = \"2h\": must be 0s (immediately) or 100ms...1h"),
             ("redirect_above = 0.0", "redirect_above = -0.5", "limits.redirect_above = -0.5: must be 0.0...1.0"),
             ("origins = []", "token_cookie = \"session\"", "auth.origins: missing; with auth.token_cookie"),
             ("stage = \"connect\"", "stage = \"upgrade\"", "auth.stage = \"upgrade\": needs auth.token_secret"),
@@ -124,7 +124,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
         #expect(found.contains { $0.hasPrefix("cluster.toml: ") && $0.contains(message) }, "reported: \(found)")
     }
 
-    @Test("without gossip no other nodes come: copies are at most as many as nodes")
+    @Test("without gossip no nodes can join, so replicas must not outnumber nodes")
     func copiesWithoutGossip() throws {
         let lines = try ClusterConfiguration.readFile(SampleFile.path).split(
             separator: "replication_factor = 3",
@@ -169,7 +169,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
         #expect(found.count == 8)
     }
 
-    @Test("a file of another program gets a list that can be read")
+    @Test("the list of problems is capped for a file meant for another program")
     func otherFile() throws {
         let text = (1...70).map { "key\($0) = 1\n" }.joined()
         let error = try #require(throws: ConfigurationError.self) {
@@ -251,7 +251,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
         #expect(!dumped.contains("quetzal"))
     }
 
-    @Test("Redis clients beyond loopback need a password, and ports of the three faces must differ")
+    @Test("Redis clients beyond loopback need a password, and ports of the three listener roles must differ")
     func redisClients() throws {
         func found(_ node: String, _ environment: [String: String] = [:]) throws -> [String] {
             try problems {
@@ -277,13 +277,13 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
         let password = ["VENCEJO_RESP_PASSWORD": "geheim"]
         #expect(try found("cluster_port = 6379", password)[0].contains("already node[0].resp_port"))
         #expect(try found("sentinel_port = 9000", password)[0].contains("already node[0].admin_port"))
-        // Ports at which nodes play replicas.
+        // Ports on which nodes act as replicas.
         let replicas = "sentinel_port = 26379\n[resp]\nreplica_port_offset = 20000"
         #expect(try found(replicas, password)[0].contains("already"))
         #expect(try found("[resp]\nreplica_port_offset = 60000", password)[0].contains("more than 65535"))
     }
 
-    @Test("a role that nobody can have is warned of: this version verifies no tokens")
+    @Test("a role that nobody can have causes a warning if no tokens are configured")
     func unknownRoles() throws {
         let meant = try SampleFile.load(replacing: "priority = \"normal\"", with: "subscribe_roles = [\"operator\"]")
         #expect(meant.warnings.contains { $0.hasPrefix("namespace[prefix \"\"].subscribe_roles: ") })
@@ -291,7 +291,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
         #expect(!open.warnings.contains { $0.contains("_roles") })
     }
 
-    @Test("anonymous clients are refused beyond loopback unless the file says that it is meant")
+    @Test("anonymous clients are refused beyond loopback unless the file explicitly allows them")
     func anonymous() throws {
         func load(_ auth: String, namespace: String) throws -> ClusterConfiguration {
             try ClusterConfiguration.load(
@@ -323,7 +323,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
         #expect(meant.warnings.contains { $0.contains("allow_anonymous_on_public") })
     }
 
-    @Test("a host with a port in it is the only thing that is told: it says nothing about who can reach the node")
+    @Test("a host with a port is reported once, without follow-up errors about exposure")
     func hostWithPort() throws {
         let found = try problems {
             try SampleFile.load(replacing: "host = \"127.0.0.1\"", with: "host = \"127.0.0.1:8000\"")
@@ -343,17 +343,17 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
         #expect(node.contains { $0.contains("resp.password: must be set") })
     }
 
-    @Test("settings that cannot hold together are warned of, with what holds instead")
+    @Test("conflicting settings cause a warning that says what applies instead")
     func contradictions() throws {
         func warnings(_ environment: [String: String]) throws -> [String] { try SampleFile.load(environment).warnings }
         let copies = try warnings(["VENCEJO_CLUSTER_REPLICATION_FACTOR": "5"])
-        #expect(copies.contains { $0.contains("there are 3 nodes: each partition has 3 copies until others join") })
+        #expect(copies.contains { $0.contains("there are 3 nodes: each partition has 3 replicas until others join") })
         let alone = try warnings(["VENCEJO_CLUSTER_MODE": "standalone", "VENCEJO_LIMITS_REDIRECT_ABOVE": "0.8"])
         #expect(alone.contains { $0.hasPrefix("3 nodes that run alone") })
         #expect(alone.contains { $0.hasPrefix("limits.redirect_above = 0.8: ") })
         let five = try SampleFile.load(["VENCEJO_CLUSTER_REPLICATION_FACTOR": "5"])
         let members = (1...5).map { (host: "192.0.2.\($0)", zone: "\($0)") }
-        #expect(five.clusterWarnings(of: members).isEmpty, "what the file says of nodes is not what a cluster has")
+        #expect(five.clusterWarnings(of: members).isEmpty, "the actual members count, not the nodes in the file")
     }
 
     @Test("two configurations are compared setting by setting, secrets too")

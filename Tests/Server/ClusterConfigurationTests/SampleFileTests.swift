@@ -28,7 +28,7 @@ enum SampleFile {
 }
 
 @Suite struct SampleFileTests {
-    @Test("the lines with the settings in force make a file that says the same")
+    @Test("the printed settings load back as the same configuration")
     func lines() throws {
         let sample = try SampleFile.load()
         // Tables that a file repeats come as `node[n1].host = "…"`.
@@ -67,7 +67,7 @@ enum SampleFile {
         #expect(configuration.warnings[0].contains("all nodes are on host 127.0.0.1"))
     }
 
-    @Test("new clusters tell errors as Centrifugo's libraries expect them; a file of version 0.1.0 keeps its statuses")
+    @Test("new clusters report errors as Centrifugo's libraries expect; a file of version 0.1.0 keeps its statuses")
     func apiErrors() throws {
         #expect(try SampleFile.load().auth.apiErrorMode == .reply)
         let older = try SampleFile.load(replacing: "api_error_mode = \"reply\"\n", with: "")
@@ -139,7 +139,7 @@ enum SampleFile {
         #expect(shipped.redis == initial.redis)
     }
 
-    @Test("an origin that no page can have is named at the start")
+    @Test("an origin that can never match is reported at startup")
     func origins() throws {
         func warnings(_ origins: String) throws -> [String] {
             try SampleFile.load(replacing: "origins = []", with: "origins = [\(origins)]").warnings
@@ -178,7 +178,7 @@ enum SampleFile {
 }
 
 @Suite struct FileFormTests {
-    /// The sample with a letter that is more than a byte, as an editor saves it.
+    /// The sample with multi-byte characters, as an editor saves it.
     private func load(_ encode: (String) throws -> Data) throws -> ClusterConfiguration {
         let file = FileManager.default.temporaryDirectory.appending(path: "vencejo-\(UUID()).toml")
         defer { try? FileManager.default.removeItem(at: file) }
@@ -194,11 +194,11 @@ enum SampleFile {
         let plain = try load { Data($0.utf8) }
         #expect(plain.cluster.name == "Säntis 🏔")
         let forms: [(String, (String) throws -> Data)] = [
-            ("a mark and UTF-8", { Data([0xef, 0xbb, 0xbf]) + Data($0.utf8) }),
+            ("UTF-8 with a BOM", { Data([0xef, 0xbb, 0xbf]) + Data($0.utf8) }),
             ("CRLF", { Data($0.replacing("\n", with: "\r\n").utf8) }),
             ("CR", { Data($0.replacing("\n", with: "\r").utf8) }),
-            ("UTF-16, little end first", { Data([0xff, 0xfe]) + (try #require($0.data(using: .utf16LittleEndian))) }),
-            ("UTF-16, big end first", { Data([0xfe, 0xff]) + (try #require($0.data(using: .utf16BigEndian))) }),
+            ("UTF-16, little-endian", { Data([0xff, 0xfe]) + (try #require($0.data(using: .utf16LittleEndian))) }),
+            ("UTF-16, big-endian", { Data([0xfe, 0xff]) + (try #require($0.data(using: .utf16BigEndian))) }),
         ]
         for (name, encode) in forms { #expect(try load(encode) == plain, "\(name)") }
         #expect(throws: ConfigurationError.self) { try load { Data([0xff, 0xfe]) + Data($0.utf8.prefix(4097)) } }

@@ -1,7 +1,7 @@
 extension ClusterConfiguration {
-    /// Settings that each node takes from its own file, and that ought to be equal on all nodes. Otherwise, it depends
-    /// on the node what a client may do, or where its messages go. Settings that suit a node's machine or its place in
-    /// the network are not among them.
+    /// Settings that each node takes from its own file, and that ought to be equal on all nodes. Otherwise, what a
+    /// client may do and where its messages go depend on the node that it connects to. Settings that suit a node's
+    /// machine or its place in the network are not among them.
     private static let comparedKeys: Set<String> = [
         "auth.api_error_mode", "auth.connect_url", "auth.origins", "auth.stage", "auth.token_audience",
         "auth.token_cookie", "auth.token_issuer", "auth.token_roles", "auth.user_header", "gateway.broadcast_room",
@@ -12,7 +12,7 @@ extension ClusterConfiguration {
         "limits.cluster_connections_per_user", "limits.cluster_publishes_per_user",
     ]
 
-    /// The same for namespaces. What else they have is agreed on.
+    /// The same for namespaces. The cluster agrees on their remaining settings.
     private static let comparedNamespaceKeys: Set<String> = [
         "publish_rate", "publish_burst", "subscribe_roles", "publish_roles", "anonymous_subscribe", "anonymous_publish",
         "max_message_size", "presence", "join_leave", "force_push_join_leave", "presence_data", "lifecycle", "report",
@@ -20,7 +20,7 @@ extension ClusterConfiguration {
         "cluster_connections", "cluster_publish_rate",
     ]
 
-    /// The values of these settings by name. They include secrets, so show nothing but digests of them.
+    /// The values of these settings by name. They include secrets, so only ever show their digests.
     package var comparedValues: [String: String] {
         var values = [
             "auth.token_secret": auth.tokenSecret.text,

@@ -8,7 +8,7 @@ extension ClusterConfiguration {
             problems.add(
                 "cluster.mode",
                 value: .string("redis"),
-                "say backplane = \"redis\" instead"
+                "set backplane = \"redis\" instead"
             )
         }
     }

@@ -2,7 +2,7 @@ import Primitives
 import WebSocket
 
 extension ClusterConfiguration {
-    /// Something that a careful operator would close before strangers can reach the cluster.
+    /// Something that a careful operator would close before untrusted clients can reach the cluster.
     package struct Opening: Sendable, Hashable {
         /// The setting that closes it, e.g. `tls.required`.
         package let key: String
@@ -15,7 +15,7 @@ extension ClusterConfiguration {
         }
     }
 
-    /// How strangers could get past the credentials of some listener, or read its traffic.
+    /// How an outsider could bypass a listener's authentication, or read its traffic.
     package var listenerOpenings: [Opening] {
         let listeners = activeListeners
         let all =
@@ -30,7 +30,7 @@ extension ClusterConfiguration {
         case .nodes:
             cluster.secret.isEmpty
                 ? [Opening("cluster.secret", "anybody can join as a node. Set one: openssl rand -hex 32")]
-                : guessing("cluster.secret", cluster.secret, "join as a node")
+                : weakSecret("cluster.secret", cluster.secret, "join as a node")
         case .webClients: identityOpenings + originOpenings + apiOpenings + backendOpenings
         case .redisClients: redisOpenings
         case .operators: adminOpenings
@@ -58,15 +58,15 @@ extension ClusterConfiguration {
         }
     }
 
-    private func guessing(_ key: String, _ secret: Secret, _ harm: String) -> [Opening] {
+    private func weakSecret(_ key: String, _ secret: Secret, _ harm: String) -> [Opening] {
         secret.isGuessable ? [Opening(key, "others can guess it and \(harm). Set one: openssl rand -hex 32")] : []
     }
 
     private var identityOpenings: [Opening] {
-        var openings = guessing("auth.token_secret", auth.tokenSecret, "sign tokens")
+        var openings = weakSecret("auth.token_secret", auth.tokenSecret, "sign tokens")
         func add(_ key: String, _ advice: String) { openings.append(Opening(key, advice)) }
         if !auth.knowsUsers {
-            add("auth.token_secret", "clients are whoever they say. Set a key for tokens, or auth.token_keys")
+            add("auth.token_secret", "clients can claim to be any user. Set a signing key, or auth.token_keys")
         }
         if !auth.tokenKeys.isEmpty, auth.tokenAudience.isEmpty {
             add("auth.token_audience", "tokens that auth.token_keys sign for other applications are accepted. Set it")
@@ -78,7 +78,7 @@ extension ClusterConfiguration {
             auth.userHeader.isEmpty
             ? "forge their address, evading per-address limits and misleading the audit log"
             : "impersonate any user through auth.user_header"
-        for network in gateway.trustedProxies where Self.hasStrangers(network: network) {
+        for network in gateway.trustedProxies where Self.admitsOutsiders(network: network) {
             add("gateway.trusted_proxies", "anybody in \(network) can \(harm). List only your proxies")
         }
         return openings
@@ -100,10 +100,10 @@ extension ClusterConfiguration {
 
     private var originOpenings: [Opening] {
         guard !auth.origins.isEmpty else {
-            return [Opening("auth.origins", "every web page may connect as its visitor. List your pages")]
+            return [Opening("auth.origins", "any site can connect as its visitors. List your origins")]
         }
-        return auth.origins.filter(Self.hasStrangers(origin:)).map {
-            Opening("auth.origins", "\(SettingText.quote($0)) also matches other people's pages. List your pages")
+        return auth.origins.filter(Self.admitsOutsiders(origin:)).map {
+            Opening("auth.origins", "\(SettingText.quote($0)) also matches other people's sites. List your origins")
         }
     }
 
@@ -112,15 +112,17 @@ extension ClusterConfiguration {
             let advice = "it equals auth.token_secret, so anybody who sees an API request can sign tokens. Change it"
             return [Opening("auth.api_key", advice)]
         }
-        guard auth.apiKey.isEmpty else { return guessing("auth.api_key", auth.apiKey, "publish to every room") }
+        guard auth.apiKey.isEmpty else { return weakSecret("auth.api_key", auth.apiKey, "publish to every room") }
         let advice = "programs on a node's machine may publish, and so may the clients of a proxy there"
         return [Opening("auth.api_key", advice)]
     }
 
     private var redisOpenings: [Opening] {
-        guard resp.password.isEmpty else { return guessing("resp.password", resp.password, "read and write every key") }
+        guard resp.password.isEmpty else {
+            return weakSecret("resp.password", resp.password, "read and write every key")
+        }
         let ports = Set(activeListeners.filter { $0.audience == .redisClients }.map(\.kind.rawValue)).sorted()
-        let advice = "there is none for \(ports.joined(separator: ", ")). Set one, or set these ports to 0 on all nodes"
+        let advice = "not set for \(ports.joined(separator: ", ")). Set one, or set these ports to 0 on all nodes"
         return [Opening("resp.password", advice)]
     }
 
@@ -128,28 +130,29 @@ extension ClusterConfiguration {
         guard admin.isProtected else {
             return [Opening("admin.password", "whoever reaches the admin port may drain nodes and remove members")]
         }
-        let openings = guessing("admin.password", admin.password, "drain nodes and remove members")
+        let openings = weakSecret("admin.password", admin.password, "drain nodes and remove members")
         if !admin.password.isEmpty, admin.readPassword.text == admin.password.text {
             return openings + [
                 Opening("admin.read_password", "it equals admin.password, and permits commands. Change it")
             ]
         }
-        return openings + guessing("admin.read_password", admin.readPassword, "see the names of users, rooms and keys")
+        return openings
+            + weakSecret("admin.read_password", admin.readPassword, "see the names of users, rooms and keys")
     }
 
     private var webhookOpenings: [Opening] {
         webhooks.enumerated().flatMap { index, webhook in
             let forgery =
                 webhook.secret.isEmpty
-                ? guessing("auth.webhook_secret", auth.webhookSecret, "forge webhooks")
-                : guessing("webhook[\(index)].secret", webhook.secret, "forge webhooks")
+                ? weakSecret("auth.webhook_secret", auth.webhookSecret, "forge webhooks")
+                : weakSecret("webhook[\(index)].secret", webhook.secret, "forge webhooks")
             return forgery + plaintext("webhook[\(index)].url", webhook.url, "read its events")
         }
     }
 
     /// Whether anybody can get an origin that matches. Wildcards are safe in front of a domain only, and every
     /// sandboxed frame has the origin `null`.
-    private static func hasStrangers(origin pattern: String) -> Bool {
+    private static func admitsOutsiders(origin pattern: String) -> Bool {
         let authority = pattern.firstRange(of: "://").map { pattern[$0.upperBound...] } ?? pattern[...]
         let host = authority.prefix { $0 != ":" }
         guard let wildcard = host.lastIndex(where: "*?".contains) else {
@@ -159,7 +162,7 @@ extension ClusterConfiguration {
     }
 
     /// Whether a network has more public addresses than one site's proxies need.
-    private static func hasStrangers(network: String) -> Bool {
+    private static func admitsOutsiders(network: String) -> Bool {
         let parts = network.split(separator: "/")
         guard parts.count == 2, let address = IPAddress(parts[0]), let bits = Int(parts[1]) else { return false }
         let privateNetworks = [

@@ -76,7 +76,7 @@ extension ClusterConfiguration {
                 problems.add(
                     "node[\(index)].host",
                     value: .string(node.host),
-                    "peers cannot dial it; name an address in host and listen on all of them by bind"
+                    "peers cannot dial it; set host to a specific address, and use bind to listen on all interfaces"
                 )
             }
             if let first = directories.updateValue(index, forKey: node.machine + " " + node.dataDirectory) {
@@ -90,7 +90,7 @@ extension ClusterConfiguration {
                 problems.add(
                     "resp.replica_port_offset",
                     value: .integer(resp.replicaPortOffset),
-                    "makes more than 65535 with node[\(index)].resp_port"
+                    "gives more than 65535 when added to node[\(index)].resp_port"
                 )
             }
             for listener in listeners(of: node) {
@@ -181,7 +181,7 @@ extension ClusterConfiguration {
         for (index, namespace) in namespaces.enumerated() {
             let name = namespace.keyPath
             if index > 0, namespaces[index - 1].prefix == namespace.prefix {
-                problems.add("\(name).prefix", "there are two of it")
+                problems.add("\(name).prefix", "is listed twice")
             }
             if namespace.prefixBytes.count > limits.roomNameBytes {
                 problems.add("\(name).prefix", "must be at most limits.room_name_bytes, \(limits.roomNameBytes)")
@@ -240,7 +240,7 @@ extension ClusterConfiguration {
             if key.isEmpty || key.contains(":") || HTTPURL(url) == nil {
                 problems.add("gateway.rpc_routes", "each entry must look like \"billing=https://example.org/rpc\"")
             } else if !routingKeys.insert(key).inserted {
-                problems.add("gateway.rpc_routes", value: .string(key), "this routing key is there twice")
+                problems.add("gateway.rpc_routes", value: .string(key), "this routing key is listed twice")
             }
         }
         if auth.tokenKeys.contains("://"), HTTPURL(auth.tokenKeys) == nil {
@@ -282,7 +282,7 @@ extension ClusterConfiguration {
         if !Node.isLoopback(admin.host) {
             for (key, password) in [("password", admin.password), ("read_password", admin.readPassword)]
             where !password.isEmpty && password.text.utf8.count < 16 {
-                problems.add("admin.\(key)", "must have at least 16 bytes, because others reach \(admin.host)")
+                problems.add("admin.\(key)", "must have at least 16 bytes, because \(admin.host) is not loopback")
             }
         }
         if gateway.broadcastRoom.utf8.count > limits.roomNameBytes {
@@ -351,7 +351,8 @@ extension ClusterConfiguration {
         guard mode == .cluster else {
             if mode == .standalone, nodes.count > 1 {
                 warnings.append(
-                    "\(nodes.count) nodes that run alone: what is published at one of them reaches its own clients only"
+                    "\(nodes.count) nodes that run alone: a message only reaches the clients of the node that "
+                        + "received it"
                 )
             }
             return warnings
@@ -369,23 +370,23 @@ extension ClusterConfiguration {
         } else if cluster.replicationFactor > nodes.count {
             warnings.append(
                 "cluster.replication_factor = \(cluster.replicationFactor), and there are \(nodes.count) nodes: each "
-                    + "partition has \(nodes.count) copies until others join"
+                    + "partition has \(nodes.count) replicas until others join"
             )
         }
         if cluster.replicationFactor > 2, cluster.replicationFactor % 2 == 0 {
             warnings.append(
-                "cluster.replication_factor = \(cluster.replicationFactor): an even number costs a copy and "
-                    + "survives no more losses than one less"
+                "cluster.replication_factor = \(cluster.replicationFactor): an even number costs an extra "
+                    + "replica without tolerating more failures"
             )
         }
         if nodes.count > 1 {
             if nodes.allSatisfy({ $0.zone == nodes[0].zone }) {
                 warnings.append(
-                    "all nodes are in zone \(SettingText.quote(nodes[0].zone)): its loss is the loss of the cluster"
+                    "all nodes are in zone \(SettingText.quote(nodes[0].zone)): losing that zone stops the cluster"
                 )
             }
             if nodes.allSatisfy({ Node.machine(of: $0.host) == Node.machine(of: nodes[0].host) }) {
-                warnings.append("all nodes are on host \(nodes[0].host): this survives processes, not machines")
+                warnings.append("all nodes are on host \(nodes[0].host): if it fails, they all do")
             }
         }
         return warnings
@@ -396,21 +397,20 @@ extension ClusterConfiguration {
         var warnings = redisWarnings + secretWarnings
         if limits.redirectAbove > 0, mode != .cluster || !gossips {
             warnings.append(
-                "limits.redirect_above = \(limits.redirectAbove): nodes that do not gossip know of no other with room, "
-                    + "and redirect nobody"
+                "limits.redirect_above = \(limits.redirectAbove): has no effect without gossip, which tells "
+                    + "nodes about each other's load"
             )
         }
         for pattern in auth.origins where !Auth.isOriginPattern(pattern) {
             warnings.append(
-                "auth.origins has \(SettingText.quote(pattern)), which no page has: an origin is a scheme, a host and "
-                    + "perhaps a port, such as https://example.org"
+                "auth.origins has \(SettingText.quote(pattern)), which can never match: an origin is a scheme, a "
+                    + "host and an optional port, such as https://example.org"
             )
         }
         if log.sync != .always {
             warnings.append(
-                "log.sync = \"\(log.sync.rawValue)\": acknowledged publications may be lost when the replicas' "
-                    + "machines "
-                    + "fail together"
+                "log.sync = \"\(log.sync.rawValue)\": acknowledged publications may be lost if the replicas' "
+                    + "machines fail together"
             )
         }
         for namespace in namespaces where !auth.knowsUsers {
@@ -419,14 +419,14 @@ extension ClusterConfiguration {
             ] where !roles.isEmpty && !roles.contains(Namespace.anonymousRole) {
                 warnings.append(
                     "\(namespace.keyPath).\(key): clients have no tokens "
-                        + "(auth.token_secret, auth.token_keys), so that nobody has one of these roles"
+                        + "(auth.token_secret, auth.token_keys), so nobody can have these roles"
                 )
             }
         }
         if let node = nodes.first(where: locksDefaultRedisUser) {
             warnings.append(
                 "resp.password is empty, and node \(node.id) listens on \(node.bind) for Redis clients: it only serves "
-                    + "users made by ACL SETUSER. Set a password, or set cluster_port and sentinel_port to 0"
+                    + "users created with ACL SETUSER. Set a password, or set cluster_port and sentinel_port to 0"
             )
         }
         if auth.allowAnonymousOnPublic, nodes.contains(where: { !$0.isLoopback }),

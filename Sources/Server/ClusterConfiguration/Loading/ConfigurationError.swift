@@ -9,7 +9,7 @@ package struct ConfigurationError: Error, Equatable, CustomStringConvertible {
         self.problems = problems
     }
 
-    /// One line per problem. A file of another program may have thousands.
+    /// One line per problem. The list is capped, because a file meant for another program may have thousands.
     package var description: String {
         var lines = problems.prefix(50).map(\.description)
         if problems.count > lines.count { lines.append("and \(problems.count - lines.count) more") }

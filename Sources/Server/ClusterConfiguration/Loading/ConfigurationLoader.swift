@@ -39,7 +39,7 @@ extension ClusterConfiguration {
         try load(text: readFile(path), path: path, environment: environment, for: reader)
     }
 
-    /// Loads a configuration from a text. `path` is its name in error messages.
+    /// Loads a configuration from a string. `path` is its name in error messages.
     package static func load(
         text: String,
         path: String,
@@ -144,7 +144,7 @@ extension ClusterConfiguration {
             var profile = heartbeats.first { $0.name == member.key } ?? .standard
             profile.name = member.key
             guard member.key.utf8.count <= 64, !member.key.isEmpty else {
-                problems.add("heartbeat.\(member.key)", "a profile's name has 1...64 bytes")
+                problems.add("heartbeat.\(member.key)", "a profile's name must have 1...64 bytes")
                 continue
             }
             let path = "heartbeat.\(member.key)"

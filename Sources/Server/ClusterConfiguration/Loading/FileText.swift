@@ -22,7 +22,7 @@ extension ClusterConfiguration {
         return try decodeText(bytes, from: path)
     }
 
-    /// Decodes a text as files are decoded, whatever its source is.
+    /// Decodes text from any source in the same way as a file.
     package static func decodeText(_ bytes: [UInt8], from source: String) throws(ConfigurationError) -> String {
         do throws(FileText.Refusal) {
             return try FileText.decode(bytes)
@@ -68,7 +68,7 @@ enum FileText {
         }
         if units.contains(0) { throw hasZero }
         guard index == bytes.endIndex, let text = String(validating: units, as: UTF16.self) else {
-            throw Refusal(reason: "begins as UTF-16 and is damaged: save it as UTF-8")
+            throw Refusal(reason: "starts as UTF-16 but is malformed: save it as UTF-8")
         }
         return withLineFeeds(text)
     }

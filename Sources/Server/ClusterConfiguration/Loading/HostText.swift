@@ -3,9 +3,9 @@ enum HostText {
     /// Returns why `text` is invalid, or nil if it is valid.
     static func refusal(_ text: String) -> String? {
         let colons = text.utf8.count { $0 == UInt8(ascii: ":") }
-        if text.contains("://") { return "must be a host alone, without \"\(text.prefix(while: { $0 != "/" }))//\"" }
+        if text.contains("://") { return "must be a bare host, without \"\(text.prefix(while: { $0 != "/" }))//\"" }
         if colons == 1, let port = text.split(separator: ":").last, port.allSatisfy(\.isNumber) {
-            return "must be a host without a port; ports have keys of their own, as gateway_port"
+            return "must be a host without a port; ports have their own settings, such as gateway_port"
         }
         if text.hasPrefix("[") { return "must be an address without brackets" }
         let isAddress = colons > 1
@@ -22,7 +22,7 @@ enum HostText {
         let parts = text.split(separator: ".", omittingEmptySubsequences: false)
         if !isAddress, parts.allSatisfy({ !$0.isEmpty && $0.allSatisfy(\.isNumber) }) {
             guard parts.count == 4, parts.allSatisfy({ UInt8($0) != nil }) else {
-                return "is no IP address: it needs four numbers up to 255"
+                return "is not an IP address: it needs four numbers up to 255"
             }
         }
         return nil

@@ -72,10 +72,10 @@ package enum SettingText {
         return quoted + "\""
     }
 
-    /// Reads a value of an environment variable that may stand there as in the file, such as `"64KiB"` with its quotes
+    /// Parses the value of an environment variable, which may use TOML syntax, such as `"64KiB"` with its quotes
     /// or `10_000`. Anything else is a string.
     static func value(_ text: String) -> TOMLNode {
-        // A line end could begin another setting.
+        // A newline could start another setting.
         guard !text.utf8.contains(UInt8(ascii: "\n")),
             case .table(let members)? = try? TOMLNode.parse("value = \(text)"),
             members.count == 1
@@ -83,7 +83,7 @@ package enum SettingText {
         return members[0].value
     }
 
-    /// Reads a list of strings of an environment variable: `a, b`, `"a", "b"`, or `["a", "b"]` as in the file.
+    /// Parses a list of strings from an environment variable: `a, b`, `"a", "b"`, or `["a", "b"]` as in the file.
     static func list(_ text: String) -> TOMLNode {
         for form in [text, "[\(text)]"] {
             guard case .array(let elements) = value(form) else { continue }

@@ -1,4 +1,4 @@
-/// A text that is never printed. Its description only says whether it is set.
+/// A string that is never printed. Its description only says whether it is set.
 package struct Secret: Sendable, Equatable, CustomStringConvertible, CustomDebugStringConvertible, CustomReflectable {
     /// The actual text, for code that signs or compares.
     package let text: String

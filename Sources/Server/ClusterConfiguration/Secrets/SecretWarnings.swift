@@ -7,18 +7,18 @@ extension ClusterConfiguration {
         ]
     }
 
-    /// Warns of secrets that have more letters than their owner thinks. Whoever has the right one is then refused.
+    /// Warns about secrets with stray quotes or whitespace, which lock out everybody who has the intended value.
     var secretWarnings: [String] {
         secrets.compactMap { key, value in
             let text = value.text
             guard let first = text.first, let last = text.last else { return nil }
             if text.count > 1, first == last, "\"'`".contains(first) {
-                return "\(key) begins and ends with a quotation mark (\(first)), which belongs to the secret: Docker's "
+                return "\(key) begins and ends with a quotation mark (\(first)), which is part of the secret: Docker's "
                     + "env files, for example, keep them"
             }
             let ends = [(first, "begins"), (last, "ends")].filter { $0.0.isWhitespace }.map(\.1)
             guard !ends.isEmpty else { return nil }
-            return "\(key) \(ends.joined(separator: " and ")) with a blank or a line break, which belongs to the secret"
+            return "\(key) \(ends.joined(separator: " and ")) with whitespace, which is part of the secret"
         }
     }
 }

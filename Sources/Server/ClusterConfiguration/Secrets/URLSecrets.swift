@@ -1,6 +1,6 @@
 /// Keeps credentials in URLs out of messages. It also works on malformed URLs, which are the ones that errors show.
 package enum URLSecrets {
-    /// Segments of a path with this length are taken for tokens, as in the webhooks of chat services.
+    /// Path segments of at least this length are treated as tokens, as in the webhooks of chat services.
     private static let tokenLength = 20
 
     /// Replaces the user and password, the query, and tokens in the path with `...`.

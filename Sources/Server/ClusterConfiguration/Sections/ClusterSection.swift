@@ -10,7 +10,7 @@ extension ClusterConfiguration {
         package var mode = Mode.cluster
         package var backplane = Backplane.cluster
         package var partitions = 64
-        /// The number of copies of each partition in cluster mode. Use `ClusterConfiguration.replicationFactor`
+        /// The number of replicas of each partition in cluster mode. Use `ClusterConfiguration.replicationFactor`
         /// instead.
         package var replicationFactor = 3
         package var secret = Secret(Cluster.sampleSecret)

@@ -36,7 +36,7 @@ extension ClusterConfiguration {
         package var logLevel = LogLevel.info
         package var logFormat = LogFormat.text
 
-        /// Not everybody may do everything.
+        /// Whether the admin port requires credentials.
         var isProtected: Bool { !password.isEmpty || !readPassword.isEmpty || hasRoles }
 
         package init() {}
@@ -90,7 +90,7 @@ extension ClusterConfiguration {
 
         package var deniesByDefault: Bool { defaultAccess == .deny }
 
-        /// Until when a client has to show its token.
+        /// The latest point at which a client must present its token.
         package enum Stage: String, CaseIterable, Sendable {
             /// In the connect command of the client protocol.
             case connect
@@ -98,9 +98,9 @@ extension ClusterConfiguration {
             case upgrade
         }
 
-        /// Clients have tokens.
+        /// Whether a key for verifying tokens is configured.
         package var hasTokens: Bool { !tokenSecret.isEmpty || !tokenKeys.isEmpty }
-        /// Somebody says who clients are.
+        /// Whether clients are authenticated, by a token, a backend or a proxy.
         package var knowsUsers: Bool { hasTokens || !connectURL.isEmpty || !userHeader.isEmpty }
 
         package enum ErrorMode: String, CaseIterable, Sendable {
@@ -299,7 +299,7 @@ extension ClusterConfiguration.Drain {
             "budget",
             \.budget,
             .milliseconds(100)...(.seconds(3600)),
-            zero: "at once",
+            zero: "immediately",
             """
             Time limit for a whole drain. Transferring leaderships may take half of it, and clients that remain at the \
             end are disconnected. Whatever kills the process must wait longer (`terminationGracePeriodSeconds`, \
@@ -319,7 +319,8 @@ extension ClusterConfiguration.Drain {
 }
 
 extension ClusterConfiguration.Auth {
-    /// Returns false for texts that look like an origin but never match one, such as a bare host or a URL with a path.
+    /// Returns false for strings that look like an origin but never match one, such as a bare host or a URL with a
+    /// path.
     static func isOriginPattern(_ text: String) -> Bool {
         if text == "null" || text.hasPrefix("*") { return true }
         guard let scheme = text.firstRange(of: "://") else { return false }
@@ -491,7 +492,7 @@ extension ClusterConfiguration.ServiceLevels {
 }
 
 extension ClusterConfiguration.Gateway {
-    /// The entries of `rpc_routes`, taken apart. The address is empty if an entry has none.
+    /// The entries of `rpc_routes`, split into their parts. The URL is empty if an entry has none.
     package var routes: [(key: String, url: String)] {
         rpcRoutes.map { entry in
             let key = entry.prefix { $0 != "=" }

@@ -3,7 +3,7 @@ import TOML
 import WebSocket
 
 extension ClusterConfiguration {
-    /// `[lifecycle]`: the room that is told of connections, joins and leaves.
+    /// `[lifecycle]`: the room that receives connection, join and leave events.
     package struct Lifecycle: Sendable, Equatable {
         package var room = ""
         package var stream = ""
@@ -12,7 +12,7 @@ extension ClusterConfiguration {
         package init() {}
     }
 
-    /// `[[webhook]]`: an address that is sent the messages of a room.
+    /// `[[webhook]]`: a URL that receives the messages of a room.
     package struct Webhook: Sendable, Equatable {
         package var name = ""
         package var url = ""
@@ -57,11 +57,11 @@ extension ClusterConfiguration {
         /// A room that nodes write to must have no other writer, and lose nothing.
         func check(_ key: String, _ room: String, isWritten: Bool) {
             if mode == .redis {
-                problems.add(key, "Redis mode does not have this; leave it out, or use backplane = \"cluster\"")
+                problems.add(key, "not available in Redis mode; leave it out, or use backplane = \"cluster\"")
             } else if namespace(for: room.utf8).deliveryClass == .bestEffort {
                 problems.add(key, "the room \(SettingText.quote(room)) must not be of class best_effort")
             } else if isWritten, !written.insert(room).inserted {
-                problems.add(key, "the room \(SettingText.quote(room)) is in use twice")
+                problems.add(key, "the room \(SettingText.quote(room)) is used twice")
             }
         }
         if !lifecycle.room.isEmpty {
@@ -77,14 +77,18 @@ extension ClusterConfiguration {
         for (index, webhook) in webhooks.enumerated() {
             let name = "webhook[\(index)]"
             if !webhook.name.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "-_.".contains($0)) }) {
-                problems.add("\(name).name", value: .string(webhook.name), "may have letters, digits, -, _ and .")
+                problems.add(
+                    "\(name).name",
+                    value: .string(webhook.name),
+                    "may only contain letters, digits, -, _ and ."
+                )
             }
             check("\(name).name", "$webhook:" + webhook.name, isWritten: true)
             if HTTPURL(webhook.url) == nil { problems.add("\(name).url", URLSecrets.requirement(for: webhook.url)) }
             if room(of: webhook).isEmpty {
                 problems.add("\(name).room", "missing; name a room, or set lifecycle.room")
             } else if room(of: webhook).hasPrefix("$webhook:") {
-                problems.add("\(name).room", "must not be a room of dead letters")
+                problems.add("\(name).room", "must not be a dead-letter room")
             } else if mode != .redis {
                 check("\(name).room", room(of: webhook), isWritten: false)
             }
@@ -100,7 +104,7 @@ extension ClusterConfiguration {
         for (index, webhook) in webhooks.enumerated() where key(of: webhook) == nil {
             problems.add(
                 "webhook[\(index)].secret",
-                "this or auth.webhook_secret must have at least 16 bytes, as a text or as \"whsec_\" and base64; "
+                "this or auth.webhook_secret must have at least 16 bytes, as plain text or as \"whsec_\" and base64; "
                     + "`echo whsec_$(openssl rand -base64 24)` makes one"
             )
         }
@@ -125,7 +129,7 @@ extension ClusterConfiguration {
         if namespace.clientKey == .clientID, namespace.keyTTL == .zero {
             problems.add(
                 "\(name).client_key",
-                "\"client_id\" needs key_ttl, or the keys of a node that dies stay for ever"
+                "\"client_id\" needs key_ttl, or the keys of a node that dies stay forever"
             )
         }
         if !namespace.deadLetterRoom.isEmpty, isKeyed(namespace.deadLetterRoom) {
@@ -141,7 +145,7 @@ extension ClusterConfiguration {
         where isOn && mode == .redis {
             problems.add(
                 "\(name).\(key)",
-                "Redis mode does not have this; leave it out, or use backplane = \"cluster\""
+                "not available in Redis mode; leave it out, or use backplane = \"cluster\""
             )
         }
     }

@@ -161,7 +161,10 @@ extension ClusterConfiguration {
             if keys.count > Gossip.maxKeys {
                 problems.add("gossip.keys", "has \(keys.count) keys; at most \(Gossip.maxKeys)")
             } else if !keys.allSatisfy({ $0.utf8.count == 64 && $0.allSatisfy { $0.isASCII && $0.isHexDigit } }) {
-                problems.add("gossip.keys", "each key must be 64 hexadecimal digits; draw one by openssl rand -hex 32")
+                problems.add(
+                    "gossip.keys",
+                    "each key must be 64 hexadecimal digits; generate one with openssl rand -hex 32"
+                )
             } else if Set(keys.map { $0.lowercased() }).count < keys.count {
                 problems.add("gossip.keys", "has the same key twice")
             }
@@ -170,14 +173,14 @@ extension ClusterConfiguration {
             problems.add(
                 "node[\(index)].gossip_port",
                 value: .integer(0),
-                "stands for mesh_port + 1, which is no port after mesh_port = \(node.meshPort); name one"
+                "means mesh_port + 1, which is out of range for mesh_port = \(node.meshPort); set it explicitly"
             )
         }
     }
 
-    /// Returns why a text is no address of a node's gossip, or nil if it may be one.
+    /// Returns why a string cannot be a gossip address, or nil if it can.
     package func refusal(ofSeed text: String) -> String? {
-        let form = "must be host:port, [address]:port or a host alone"
+        let form = "must be host:port, [address]:port or a bare host"
         var (host, port) = (text[...], Substring())
         if text.hasPrefix("[") {
             guard let end = text.firstIndex(of: "]") else { return form }

@@ -26,7 +26,7 @@ extension ClusterConfiguration {
         var prefixes: Set<String> = []
         for category in keyCategories {
             let name = "key_category[prefix \(SettingText.quote(category.prefix))]"
-            if !prefixes.insert(category.prefix).inserted { problems.add("\(name).prefix", "there are two of it") }
+            if !prefixes.insert(category.prefix).inserted { problems.add("\(name).prefix", "is listed twice") }
             if category.maxTimeToLive != .zero, category.timeToLive > category.maxTimeToLive {
                 problems.add(
                     "\(name).ttl",
@@ -58,7 +58,7 @@ extension ClusterConfiguration.KeyCategory {
             "max_ttl",
             \.maxTimeToLive,
             lifeRange,
-            zero: "any",
+            zero: "unlimited",
             "Maximum time to live. Also applies to keys that are set without one."
         ),
         .integer(

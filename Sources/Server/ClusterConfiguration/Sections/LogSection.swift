@@ -138,7 +138,7 @@ extension ClusterConfiguration.Log {
             "min_free_disk",
             \.minFreeDisk,
             (1 << 20)...(1 << 44),
-            zero: "not watched",
+            zero: "not checked",
             """
             Free disk space below which a node reports a full disk and hands its partitions to nodes with more. If no \
             replica has space, messages that must be stored are rejected.

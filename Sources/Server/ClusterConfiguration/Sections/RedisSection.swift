@@ -296,7 +296,7 @@ extension ClusterConfiguration.Redis {
                 let name = parameter.name
                 problems.add(
                     "redis.url",
-                    "has \(name): certificates are always verified; tls_ca_file names an authority"
+                    "has \(name): certificates are always verified; tls_ca_file sets the CA"
                 )
                 continue
             }
@@ -315,7 +315,8 @@ extension ClusterConfiguration.Redis {
 
     // MARK: Environment
 
-    /// Environment variables of servers that use `RedisWebSocketManager`, and the settings that they correspond to.
+    /// Environment variables of servers built on `RedisWebSocketManager`, a Python class that relays WebSocket messages
+    /// through Redis, and the settings that they correspond to.
     private static let variables: [(name: String, key: String)] = [
         ("REDIS_ENABLED", "enabled"), ("REDIS_PUBSUB_ENABLED", "pubsub_enabled"), ("REDIS_URL", "url"),
         ("REDIS_POOL_SIZE", "pool_size"), ("REDIS_SOCKET_TIMEOUT", "socket_timeout"),
@@ -382,7 +383,7 @@ extension ClusterConfiguration {
                 problems.add("redis.url", "must begin with rediss:// when tls_ca_file or tls_cert_file is given")
             }
             if redis.tlsCertificate.isEmpty != redis.tlsKey.isEmpty {
-                problems.add("redis.tls_cert_file", "needs tls_key_file, and the other way round")
+                problems.add("redis.tls_cert_file", "needs tls_key_file, and vice versa")
             }
         } catch {
             problems.add("redis.url", error.reason)
@@ -392,7 +393,7 @@ extension ClusterConfiguration {
             problems.add(key, value: .array(list.map(TOMLNode.string)), "must be host:port each")
         }
         if !redis.sentinels.isEmpty, !redis.replicas.isEmpty {
-            problems.add("redis.replicas", "must be empty where redis.sentinels name the master")
+            problems.add("redis.replicas", "must be empty if redis.sentinels is set")
         }
         if redis.maxConnections <= redis.dedicatedConnections {
             problems.add(
@@ -430,14 +431,15 @@ extension ClusterConfiguration {
         var warnings: [String] = []
         if (1...2).contains(redis.sentinels.count) {
             warnings.append(
-                "redis.sentinels: \(redis.sentinels.count) cannot agree by majority when one is lost; name at least 3"
+                "redis.sentinels: \(redis.sentinels.count) cannot form a quorum if one fails; list at least 3"
             )
         }
         if redisPubSubEnabled, redis.waitReplicas == 0, namespaces.contains(where: { $0.deliveryClass != .bestEffort })
         {
             warnings.append(
                 "backplane = \"redis\": guaranteed rooms are as durable as this Redis's appendonly file and its "
-                    + "asynchronous replication; a failover may lose what was acknowledged last (redis.wait_replicas)"
+                    + "asynchronous replication; a failover may lose the most recently acknowledged messages "
+                    + "(redis.wait_replicas)"
             )
         }
         return warnings

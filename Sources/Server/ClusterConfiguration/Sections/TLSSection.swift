@@ -8,10 +8,10 @@ extension ClusterConfiguration {
         package var isRequired = false
         package var allowsPlaintext = false
 
-        /// Whether clients that use TLS have to show a certificate, if there are `clientAuthorities`.
+        /// Whether clients that use TLS must present a certificate, if there are `clientAuthorities`.
         package enum ClientCertificates: String, CaseIterable, Sendable {
             case required
-            /// A client may show none, but no wrong one.
+            /// A certificate may be omitted, but an invalid one is rejected.
             case optional
         }
 

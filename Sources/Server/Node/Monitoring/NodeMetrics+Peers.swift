@@ -8,8 +8,8 @@ extension NodeMetrics {
     static var redisClients: [Metric<[RESPMetrics]>] {
         [
             .gauge("resp_clients", "Open connections of Redis clients.", sum: \.connections),
-            .gauge("resp_subscribers", "Of them, those with a subscription.", sum: \.subscribers),
-            .gauge("resp_blocked_clients", "Of them, those that wait for a key.", sum: \.blocked),
+            .gauge("resp_subscribers", "Redis clients with a subscription.", sum: \.subscribers),
+            .gauge("resp_blocked_clients", "Redis clients blocked on a key.", sum: \.blocked),
             .counter("resp_connections_total", "Connections of Redis clients since start.", sum: \.connectionsTotal),
             .counter(
                 "resp_connections_rejected_total",
@@ -92,20 +92,20 @@ extension NodeMetrics {
             Metric(
                 "mesh_handshakes_failed_total",
                 .counter,
-                "Connections of the mesh that ended before they were links: refused by either side, late, or nonsense."
+                "Mesh handshakes that were rejected by either side, timed out or were malformed."
             ) { $0.failedHandshakes },
             peers("mesh_link_up", .gauge, "1 while the link to the peer is up.") { $0.node == nil ? 0 : 1 },
             peers("mesh_link_bytes_in_total", .counter, "Bytes from the peer.", \.bytesIn),
             peers("mesh_link_bytes_out_total", .counter, "Bytes to the peer.", \.bytesOut),
             peers("mesh_link_messages_in_total", .counter, "Messages from the peer.", \.messagesIn),
             peers("mesh_link_messages_out_total", .counter, "Messages to the peer.", \.messagesOut),
-            peers("mesh_link_queue_bytes", .gauge, "Bytes that wait for the peer.") { UInt64($0.queuedBytes) },
-            peers("mesh_link_connects_total", .counter, "Links made with the peer.", \.connects),
+            peers("mesh_link_queue_bytes", .gauge, "Bytes queued for the peer.") { UInt64($0.queuedBytes) },
+            peers("mesh_link_connects_total", .counter, "Links established with the peer.", \.connects),
             peers("mesh_link_overflows_total", .counter, "Links reset because their queue was full.", \.overflows),
             lanes(
                 "mesh_lane_queue_bytes",
                 .gauge,
-                "Bytes that wait in the lane; live: in front of the socket.",
+                "Bytes queued in the lane; for the live lane, at the socket.",
                 live: { UInt64($0.queuedBytes) },
                 bulk: { UInt64($0.bulkQueuedBytes) }
             ),
@@ -123,7 +123,7 @@ extension NodeMetrics {
                 live: { $0.messagesOut - $0.bulkMessagesOut },
                 bulk: \.bulkMessagesOut
             ),
-            peers("mesh_bulk_queue_messages", .gauge, "Messages that wait in the bulk lane.") {
+            peers("mesh_bulk_queue_messages", .gauge, "Messages queued in the bulk lane.") {
                 UInt64($0.bulkQueuedMessages)
             },
             peers(
@@ -154,8 +154,7 @@ extension NodeMetrics {
 
     static var gossip: [Metric<GossipFigures>] {
         [
-            Metric("gossip_members", .gauge, "Members that this node lists, by what it believes of them.", by: "state")
-            {
+            Metric("gossip_members", .gauge, "Members known to this node, by state.", by: "state") {
                 gossip in
                 [MemberState.alive, .suspect, .down, .left].map { state in
                     ("\(state)", gossip.members.count { $0.state == state })
@@ -170,7 +169,11 @@ extension NodeMetrics {
                 guard let most = counts.max(), most > 0 else { return nil }
                 return most * Double(counts.count) / counts.reduce(0, +) - 1
             },
-            Metric("gossip_health_score", .gauge, "0: this node trusts itself; up to 7: it judges others slowly.") {
+            Metric(
+                "gossip_health_score",
+                .gauge,
+                "Local health, from 0 (healthy) to 7. A higher score lengthens probe timeouts."
+            ) {
                 $0.healthScore
             },
             Metric("gossip_bytes_in_total", .counter, "Payload bytes of UDP and TCP that arrived.", by: "over") {
@@ -189,24 +192,24 @@ extension NodeMetrics {
             Metric(
                 "gossip_refused_total",
                 .counter,
-                "Packets and frames that were thrown away unread, by reason; see docs/operations/gossip.md.",
+                "Packets and frames discarded unread, by reason; see docs/operations/gossip.md.",
                 by: "reason"
             ) { gossip in GossipRefusal.allCases.map { ($0.rawValue, gossip.statistics[$0]) } },
-            Metric("gossip_lost_total", .counter, "What could not be sent, or not be finished.", by: "reason") {
+            Metric("gossip_lost_total", .counter, "Gossip that could not be sent or completed.", by: "reason") {
                 [
                     ("datagram_unsent", $0.statistics.datagramsUnsent), ("stream_failed", $0.statistics.streamsFailed),
                     ("stream_dropped", $0.statistics.streamsDropped), ("undecodable", $0.counters.decodeErrors),
                     ("version", $0.counters.unknownVersions), ("bounds", $0.counters.droppedForBounds),
                 ]
             },
-            Metric("gossip_probes_total", .counter, "Probes of other members, and what became of them.", by: "kind") {
+            Metric("gossip_probes_total", .counter, "Probes of other members, by outcome.", by: "kind") {
                 [
                     ("sent", $0.counters.probes), ("failed", $0.counters.failedProbes),
                     ("indirect", $0.counters.indirectProbes), ("stream", $0.counters.streamProbes),
                     ("stream_answered", $0.counters.streamAcks),
                 ]
             },
-            Metric("gossip_events_total", .counter, "What this node noticed.", by: "kind") {
+            Metric("gossip_events_total", .counter, "Gossip events observed by this node.", by: "kind") {
                 [
                     ("suspected", $0.counters.suspicions), ("down", $0.counters.downs),
                     ("refuted", $0.counters.refutations), ("paused", $0.counters.pauses),

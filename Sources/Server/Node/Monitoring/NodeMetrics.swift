@@ -45,21 +45,20 @@ package enum NodeMetrics {
 
     static var node: [Metric<ClusterConfiguration>] {
         [
-            Metric("node_info", .gauge, "1, with the node's mode and version as labels.", by: ["mode", "version"]) {
+            Metric("node_info", .gauge, "Always 1. The labels give the mode and version.", by: ["mode", "version"]) {
                 [([$0.mode.rawValue, NodeReport.version], 1)]
             },
-            Metric("log_lines_dropped_total", .counter, "Log messages that standard error did not take in time.") { _ in
+            Metric("log_lines_dropped_total", .counter, "Log lines dropped because standard error was blocked.") { _ in
                 LogOutput.standardError.droppedLines
             },
-            Metric("slo_seconds", .gauge, "Service level objectives of cluster.toml, to compare with.", by: "objective")
-            {
+            Metric("slo_seconds", .gauge, "Configured service level objectives that are times.", by: "objective") {
                 [
                     ("handshake_p95", $0.slo.handshakeP95.seconds), ("message_p95", $0.slo.messageP95.seconds),
                     ("ping_p95", $0.slo.pingP95.seconds), ("client_recovery", $0.slo.clientRecovery.seconds),
                     ("cluster_recovery", $0.slo.clusterRecovery.seconds),
                 ]
             },
-            Metric("slo_ratio", .gauge, "Service level objectives of cluster.toml that are ratios.", by: "objective") {
+            Metric("slo_ratio", .gauge, "Configured service level objectives that are ratios.", by: "objective") {
                 [
                     ("errors", $0.slo.errorRatio), ("send_errors", $0.slo.sendErrorRatio),
                     ("churn", $0.slo.churnRatio),
@@ -87,8 +86,7 @@ package enum NodeMetrics {
             Metric(
                 "mesh_certificate_seconds_left",
                 .gauge,
-                "Time until this node's certificate for other nodes expires, or one of the authorities above it. "
-                    + "Missing without TLS between nodes."
+                "Time until this node's mesh certificate or one of its CAs expires. Absent without mesh TLS."
             ) { $0.map { Double($0.current.expiry.secondsLeft) } }
         ]
     }
@@ -118,7 +116,7 @@ package enum NodeMetrics {
 
     static var drain: [Metric<Drain.Phase>] {
         [
-            Metric("drain_state", .gauge, "1 for the state that the node is in.", by: "state") { phase in
+            Metric("drain_state", .gauge, "1 for the node's current drain state.", by: "state") { phase in
                 Drain.Phase.allCases.map { ($0.rawValue, $0 == phase ? 1 : 0) }
             }
         ]
@@ -126,12 +124,13 @@ package enum NodeMetrics {
 
     static var loops: [Metric<Shards>] {
         [
-            Metric("event_loop_lag_seconds_max", .gauge, "Worst lateness of a shard's tick since start.", by: "shard") {
+            Metric("event_loop_lag_seconds_max", .gauge, "Longest delay of a shard's tick since startup.", by: "shard")
+            {
                 $0.all.map { (String($0.index), $0.pulse.lateness.max.seconds) }
             },
             Metric(
                 histogram: "event_loop_lag_seconds",
-                "Lateness of the ticks of all shards. All clients of a shard wait as long.",
+                "Delay of ticks, across all shards. A shard's clients see the same delay.",
                 bounds: LoopLag.bounds.map(\.seconds)
             ) { shards in
                 let lags = shards.all.map(\.pulse.lateness)
@@ -141,7 +140,7 @@ package enum NodeMetrics {
             Metric(
                 "event_loop_busy_seconds_total",
                 .counter,
-                "Time that a shard has worked since start. A shard has no time left at 1 per second.",
+                "Time that a shard has spent working. A rate of 1 means that it is saturated.",
                 by: "shard"
             ) {
                 $0.all.map { (String($0.index), $0.pulse.busyTime.seconds) }
@@ -167,8 +166,8 @@ package enum NodeMetrics {
                 "Clients turned away or closed, by reason. The node's log has examples.",
                 by: "reason"
             ) { shards in ClientRefusal.allCases.map { reason in ("\(reason)", shards.sum { $0.refused(reason) }) } },
-            .counter("redirects_total", "New clients sent to a node with room.", sum: \.redirects),
-            .counter("clients_moved_total", "Sessions that a drain told to go to another node.", sum: \.moved),
+            .counter("redirects_total", "New clients redirected to a less loaded node.", sum: \.redirects),
+            .counter("clients_moved_total", "Sessions that a drain asked to reconnect elsewhere.", sum: \.moved),
             .counter("clients_cut_total", "Clients cut off at the end of a drain's budget.", sum: \.cut),
             .counter("messages_sent_total", "Messages queued to client connections.", sum: \.messagesSent),
             .counter("messages_received_total", "Messages received from clients.", sum: \.messagesReceived),
@@ -176,21 +175,45 @@ package enum NodeMetrics {
                 Double(($0.map(\.lastPong).max() ?? 0) / 1000)
             },
             .counter("acknowledged_total", "Messages that consumers have acknowledged.", sum: \.acknowledged),
-            .counter("redeliveries_total", "Messages that consumers were given again.", sum: \.redeliveries),
+            .counter("redeliveries_total", "Messages redelivered to consumers.", sum: \.redeliveries),
             .counter("dead_letters_total", "Messages that went to a dead-letter room.", sum: \.deadLetters),
-            .counter("webhook_events_total", "Messages that webhooks and the lifecycle stream took.", sum: \.forwarded),
-            .counter("webhook_failures_total", "Attempts to send them that failed.", sum: \.forwardFailures),
-            .counter("webhook_dead_letters_total", "Messages that webhooks gave up.", sum: \.forwardsGivenUp),
-            .counter("webhook_missed_total", "Messages that were gone before they were sent.", sum: \.forwardsMissed),
-            .gauge("webhook_backlog_bytes", "Size of the messages that wait to be sent.", sum: \.forwardBacklogBytes),
+            .counter(
+                "webhook_events_total",
+                "Messages delivered to webhooks and the lifecycle stream.",
+                sum: \.forwarded
+            ),
+            .counter(
+                "webhook_failures_total",
+                "Failed deliveries to webhooks and the lifecycle stream.",
+                sum: \.forwardFailures
+            ),
+            .counter(
+                "webhook_dead_letters_total",
+                "Webhook messages that ran out of attempts.",
+                sum: \.forwardsGivenUp
+            ),
+            .counter("webhook_missed_total", "Webhook messages deleted before they were sent.", sum: \.forwardsMissed),
+            .gauge("webhook_backlog_bytes", "Size of the undelivered webhook messages.", sum: \.forwardBacklogBytes),
             .counter("send_errors_total", "Writes to client connections that failed.", sum: \.sendErrors),
             .counter("client_bytes_in_total", "Bytes read from clients.", sum: \.bytesIn),
             .counter("client_bytes_out_total", "Bytes written to clients.", sum: \.bytesOut),
-            .counter("deflate_plain_bytes_total", "Compressed publications before compression.", sum: \.plainBytes),
-            .counter("deflate_bytes_total", "Compressed publications after it, each once.", sum: \.deflatedBytes),
+            .counter(
+                "deflate_plain_bytes_total",
+                "Original size of the messages that were compressed.",
+                sum: \.plainBytes
+            ),
+            .counter("deflate_bytes_total", "Size of compressed messages, each counted once.", sum: \.deflatedBytes),
             .gauge("queue_size", "Bytes in the connections' outbound queues.", sum: \.queuedBytes),
-            .counter("subscription_pauses_total", "Stored rooms left to the log by a full queue.", sum: \.pauses),
-            .counter("read_pauses_total", "Times that reading stopped for unanswered requests.", sum: \.readPauses),
+            .counter(
+                "subscription_pauses_total",
+                "Subscriptions paused by a full queue, to catch up from the log later.",
+                sum: \.pauses
+            ),
+            .counter(
+                "read_pauses_total",
+                "Times that backpressure paused reading from a client with unanswered requests.",
+                sum: \.readPauses
+            ),
             Metric(
                 "messages_dropped_total",
                 .counter,
@@ -217,8 +240,8 @@ package enum NodeMetrics {
                 [("accepted", shards.sum(\.tokensAccepted))]
                     + TokenRefusal.Reason.allCases.map { reason in ("\(reason)", shards.sum { $0.refused(reason) }) }
             },
-            durations("auth_latency_seconds", "Time to find out who a client is.", \.identification),
-            durations("message_latency_seconds", "Publish accepted to socket write.", \.latency),
+            durations("auth_latency_seconds", "Time to authenticate a client.", \.identification),
+            durations("message_latency_seconds", "Time from accepting a publish to the socket write.", \.latency),
         ]
     }
 
@@ -253,10 +276,10 @@ package enum NodeMetrics {
             },
             .counter(
                 "mesh_messages_shed_total",
-                "Messages and replies for other nodes that a full link had no room for.",
+                "Messages and replies for other nodes dropped because a link was full.",
                 sum: \.counters.messagesShed
             ),
-            .counter("publishes_duplicate_total", "Publishes recognized as repeated.", sum: \.counters.duplicates),
+            .counter("publishes_duplicate_total", "Publishes recognized as duplicates.", sum: \.counters.duplicates),
             .counter(
                 "publishes_best_effort_total",
                 "Best-effort publishes ordered here.",
@@ -264,22 +287,22 @@ package enum NodeMetrics {
             ),
             .counter(
                 "publishes_scheduled_total",
-                "Scheduled messages published here at their time.",
+                "Scheduled messages that this node has published.",
                 sum: \.counters.scheduledPublishes
             ),
-            Metric("scheduled_late_seconds_total", .counter, "The sum of the times by which they were late.") {
+            Metric("scheduled_late_seconds_total", .counter, "Total delay of scheduled messages past their due time.") {
                 Double($0.sum(\.counters.scheduledLateness)) / 1000
             },
             .counter(
                 "lifecycle_dropped_total",
-                "Connections and joins that the lifecycle room was not told of.",
+                "Connection and join events that did not reach the lifecycle room.",
                 sum: \.counters.visitsDropped
             ),
             .counter("fanout_total", "Room messages sent to interested nodes as owner.", sum: \.counters.fannedOut),
             .counter("ownerships_won_total", "Partitions taken over.", sum: \.counters.ownershipsWon),
             .counter(
                 "gaps_repaired_total",
-                "Holes in a room's stream read again from its log.",
+                "Gaps in a room's stream that were filled from its log.",
                 sum: \.counters.gapsRepaired
             ),
             .counter("gaps_announced_total", "Gaps announced to subscribers.", sum: \.gapsAnnounced),
@@ -291,24 +314,28 @@ package enum NodeMetrics {
             .gauge("partitions_owned", "Partitions that this node owns.") { shard in
                 shard.partitions.count { $0.owner == shard.node }
             },
-            .gauge("partitions_degraded", "Partitions without an owner in reach.") {
+            .gauge("partitions_degraded", "Partitions without a reachable owner.") {
                 $0.partitions.count { $0.isDegraded }
             },
             Metric(
                 "copies_missing",
                 .gauge,
-                "Copies of partitions and of the control group that are missing or not up to date, in the whole "
-                    + "cluster. Absent below feature level 3."
+                "Missing or lagging replicas in the cluster, control group included. Absent below feature level 3."
             ) { $0.missingCopies.map(Double.init) },
-            .gauge("rooms", "Stored rooms in the copies here.") { $0.partitions.sum(\.rooms) },
-            .gauge("rooms_bytes", "About what their retained messages take.") { $0.partitions.sum(\.roomBytes) },
+            .gauge("rooms", "Stored rooms in this node's replicas.") { $0.partitions.sum(\.rooms) },
+            .gauge("rooms_bytes", "Approximate size of the messages retained on this node.") {
+                $0.partitions.sum(\.roomBytes)
+            },
             .gauge("presence_members", "Members of the rooms with presence that are owned here.") {
                 $0.presenceMembers
             },
-            .gauge("scheduled_messages", "Messages that wait for their time in the partitions that are owned here.") {
+            .gauge("scheduled_messages", "Pending scheduled messages in the partitions that this node owns.") {
                 $0.scheduledMessages
             },
-            .gauge("scheduled_messages_blocked", "Those that are due, but whose partitions cannot take another room.") {
+            .gauge(
+                "scheduled_messages_blocked",
+                "Scheduled messages that are overdue because their partition has too many rooms."
+            ) {
                 $0.blockedMessages
             },
             Metric("table_bytes_max", .gauge, "Size of the keyed rooms in the fullest partition here.") {
@@ -321,17 +348,17 @@ package enum NodeMetrics {
             Metric("log_time_lead_seconds", .gauge, "How far a log owned here is ahead of the cluster's time.") {
                 ($0.map(\.logTimeLead).max() ?? .zero).seconds
             },
-            Metric("load_operations", .gauge, "Publishes, units and reads of keys a second, as owner.") {
+            Metric("load_operations", .gauge, "Publishes, command batches and key reads per second, as owner.") {
                 $0.flatMap(\.partitions).compactMap(\.load).sum(\.operations)
             },
-            Metric("load_bytes", .gauge, "Bytes a second that these brought.") {
+            Metric("load_bytes", .gauge, "Incoming bytes per second, as owner.") {
                 $0.flatMap(\.partitions).compactMap(\.load).sum(\.bytes)
             },
-            .gauge("partitions_hot", "Partitions with a large part of this node's load.", sum: \.hot.count),
+            .gauge("partitions_hot", "Partitions with a large share of this node's load.", sum: \.hot.count),
             Metric(
                 "load_imbalance_ratio",
                 .gauge,
-                "How much the most loaded node is above the mean, told by the control leader."
+                "How far the busiest node is above the mean load. Reported by the control leader."
             ) { $0.compactMap(\.imbalance).first },
         ]
     }
@@ -342,7 +369,7 @@ package enum NodeMetrics {
             Metric(
                 "copies_differing_total",
                 .counter,
-                "How often a node's copy of a partition differed from the others, as found by the partition's owner.",
+                "Times that a partition's owner found a node's replica to have diverged.",
                 by: ["peer", "partition"]
             ) { $0.map { ([$0.node, $0.group.description], $0.count) } }
         ]
@@ -369,8 +396,8 @@ package enum NodeMetrics {
                 $0.statistics.unflushedBytes
             },
             Metric("log_pending_appends", .gauge, "Batches waiting for the disk.") { $0.pendingAppends },
-            Metric("disk_free_bytes", .gauge, "Bytes that the log may still take of its file system.") { $0.disk.free },
-            Metric("disk_has_room", .gauge, "0 while the node owns nothing because its disk has no room.") {
+            Metric("disk_free_bytes", .gauge, "Disk space available to the log.") { $0.disk.free },
+            Metric("disk_has_room", .gauge, "0 while the node owns no partitions because its disk is full.") {
                 $0.disk.hasRoom ? 1 : 0
             },
         ]
@@ -394,22 +421,22 @@ package enum NodeMetrics {
     /// The keys in this node's replicas. Every replica counts the expiries and evictions that it applies.
     static var keys: [Metric<[BrokerStatus]>] {
         [
-            .gauge("keys", "Keys of Redis clients in this node's copies.", sum: \.keys.count),
-            .gauge("keys_memory_bytes", "What they take, as INFO's used_memory counts it.", sum: \.keys.memory),
-            .gauge("keys_memory_limit_bytes", "What they may take (maxmemory); 0: no bound.") {
+            .gauge("keys", "Redis keys in this node's replicas.", sum: \.keys.count),
+            .gauge("keys_memory_bytes", "Memory used by Redis keys, as in INFO's used_memory.", sum: \.keys.memory),
+            .gauge("keys_memory_limit_bytes", "Memory limit for Redis keys (maxmemory); 0: unlimited.") {
                 Int($0.keys.maxMemory)
             },
-            .counter("keys_evicted_total", "Keys evicted to make room.", sum: \.keys.uses.evicted),
-            .counter("keys_expired_total", "Keys whose time to live was over.", sum: \.keys.uses.expired),
-            .counter("keys_hits_total", "Look-ups that found their key.", sum: \.keys.uses.hits),
-            .counter("keys_misses_total", "Look-ups that did not.", sum: \.keys.uses.misses),
-            byCategory("key_category_hits_total", "Look-ups that found their key", \.hits),
-            byCategory("key_category_misses_total", "Look-ups that did not find it", \.misses),
-            byCategory("key_category_expired_total", "Keys whose time to live was over", \.expired),
-            byCategory("key_category_evicted_total", "Keys evicted to make room", \.evicted),
+            .counter("keys_evicted_total", "Keys evicted to free memory.", sum: \.keys.uses.evicted),
+            .counter("keys_expired_total", "Keys that have expired.", sum: \.keys.uses.expired),
+            .counter("keys_hits_total", "Lookups that found their key.", sum: \.keys.uses.hits),
+            .counter("keys_misses_total", "Lookups of missing keys.", sum: \.keys.uses.misses),
+            byCategory("key_category_hits_total", "Lookups that found their key", \.hits),
+            byCategory("key_category_misses_total", "Lookups of missing keys", \.misses),
+            byCategory("key_category_expired_total", "Keys that have expired", \.expired),
+            byCategory("key_category_evicted_total", "Keys evicted to free memory", \.evicted),
             .counter(
                 "keys_unconfirmed_entries_total",
-                "Entries answered early here that no majority was known to have when the ownership was lost.",
+                "Entries acknowledged early that no quorum had confirmed when this node lost ownership.",
                 sum: \.counters.keyEntriesUnconfirmed
             ),
             .counter(

@@ -137,7 +137,7 @@ final class RedisBridge: Sendable {
                     ($0, status.connections[$0] ?? 0)
                 }
             },
-            Metric("backplane_operations_total", .counter, "What Redis was asked, by use.", by: "use") {
+            Metric("backplane_operations_total", .counter, "Requests to Redis, by purpose.", by: "use") {
                 [
                     ("publish", $0.counters.published), ("append", $0.counters.appended), ("pool", $0.poolRequests),
                 ]
@@ -151,7 +151,7 @@ final class RedisBridge: Sendable {
                 $0.breakerOpenings
             },
             Metric("backplane_attempts_total", .counter, "Attempts to connect the backplane.") { $0.attempts },
-            Metric("backplane_received_total", .counter, "Messages heard on channels.") { $0.counters.received },
+            Metric("backplane_received_total", .counter, "Messages received on channels.") { $0.counters.received },
             Metric("backplane_read_total", .counter, "Messages read from streams.") { $0.counters.read },
             Metric("backplane_local_total", .counter, "Messages delivered on this node only.") {
                 $0.counters.localBroadcasts
@@ -159,12 +159,12 @@ final class RedisBridge: Sendable {
             Metric("backplane_retried_total", .counter, "Publishes and requests sent again.") {
                 $0.counters.retried + $0.poolRetries
             },
-            Metric("backplane_unplaced_total", .counter, "Channel messages for rooms that keep theirs.") {
+            Metric("backplane_unplaced_total", .counter, "Channel messages dropped because their room is stored.") {
                 $0.counters.unplaced
             },
-            Metric("backplane_resets_total", .counter, "Rooms whose stream began anew.") { $0.counters.resets },
+            Metric("backplane_resets_total", .counter, "Rooms whose stream was reset.") { $0.counters.resets },
             Metric("backplane_failovers_total", .counter, "Masters that a Sentinel replaced.") { $0.switches },
-            Metric("backplane_latency_seconds", .gauge, "From publishing a probe to hearing it.", by: []) {
+            Metric("backplane_latency_seconds", .gauge, "Time from publishing a probe to receiving it.", by: []) {
                 $0.probeLatency.map { [([], $0.seconds)] } ?? []
             },
         ]

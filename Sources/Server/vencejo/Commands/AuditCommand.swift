@@ -6,8 +6,8 @@ import Console
 struct AuditCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "audit",
-        abstract: "Check that nobody has changed or removed a line of an audit log.",
-        discussion: "Exit code 1: somebody has, or a file cannot be read."
+        abstract: "Check an audit log for changed or removed lines.",
+        discussion: "Exits with 1 if the log was tampered with, or a file cannot be read."
     )
 
     @Argument(help: "The files of one node, the oldest first: audit.log.2 audit.log.1 audit.log")
@@ -18,7 +18,7 @@ struct AuditCommand: ParsableCommand {
             let checked = try AuditLog.check(files)
             Output.line("\(checked.lines) lines, none changed")
             if checked.lacksEarlierLines {
-                Output.line("There were lines before these. Older files have them, or they have been removed.")
+                Output.line("There were lines before these. They are in older files, or have been removed.")
             }
         } catch {
             Output.error("vencejo: \(error)")

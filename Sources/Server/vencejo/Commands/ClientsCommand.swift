@@ -11,7 +11,7 @@ struct ClientsCommand: AsyncParsableCommand {
         commandName: "clients",
         abstract: "List the WebSocket clients of all nodes, or disconnect some.",
         discussion: """
-            LAG is the number of bytes that wait for the client. A client that is disconnected can come back; to keep \
+            LAG is the number of bytes queued for the client. A disconnected client can reconnect; to keep \
             a user out, see `vencejo revoke`. Exit code 1 if a node has not answered.
             """
     )
@@ -25,19 +25,19 @@ struct ClientsCommand: AsyncParsableCommand {
     @Option(help: "Only the connection with this id.")
     var client: String?
 
-    @Option(help: "Which come first: the oldest, the slowest, those in the most rooms, or by user.")
+    @Option(help: "Sort order: oldest first, slowest first, most rooms first, or by user.")
     var sort = ConnectionOrder.age
-    @Option(help: "The most connections to list, up to \(SessionCall.listLimit).")
+    @Option(help: "Maximum connections to list, up to \(SessionCall.listLimit).")
     var limit = 100
 
     @Flag(help: "Disconnect them instead of listing them.")
     var disconnect = false
-    @Option(help: "What the disconnected clients are told.")
+    @Option(help: "The reason to send to disconnected clients.")
     var reason: String?
-    @Flag(help: "Tell SDKs to connect again. Otherwise they stay away until the application connects.")
+    @Flag(help: "Tell SDKs to reconnect. Otherwise they stay offline until the application connects.")
     var reconnect = false
 
-    @Flag(name: .long, help: "Print the answer of the server API, as JSON.")
+    @Flag(name: .long, help: "Print the HTTP API's response as JSON.")
     var json = false
 
     @OptionGroup var configurationOptions: ConfigurationOptions
@@ -48,14 +48,14 @@ struct ClientsCommand: AsyncParsableCommand {
 
     func validate() throws {
         guard (1...SessionCall.listLimit).contains(limit) else {
-            throw ValidationError("--limit is 1 to \(SessionCall.listLimit)")
+            throw ValidationError("--limit must be 1 to \(SessionCall.listLimit)")
         }
         if let empty = filters.first(where: { $0.1 == "" }) { throw ValidationError("--\(empty.0) is empty") }
         guard disconnect || reason == nil && !reconnect else {
             throw ValidationError("--reason and --reconnect need --disconnect")
         }
         guard !disconnect || filters.contains(where: { $0.1 != nil }) else {
-            throw ValidationError("whom? --disconnect needs --user, --room, --address or --client")
+            throw ValidationError("--disconnect needs --user, --room, --address or --client")
         }
     }
 
@@ -77,7 +77,7 @@ struct ClientsCommand: AsyncParsableCommand {
             for line in ClientsCommand.table(list, by: sort, at: WallClock.now()) { Output.line(line) }
         }
         guard let unreached = list.unreached else { return }
-        Output.error("vencejo: without the clients of \(unreached.joined(separator: ", ")), which did not answer")
+        Output.error("vencejo: this excludes the clients of \(unreached.joined(separator: ", ")), which did not answer")
         throw ExitCode.failure
     }
 
@@ -92,9 +92,9 @@ struct ClientsCommand: AsyncParsableCommand {
             let rooms = connection.rooms
             let named = rooms.prefix(4).joined(separator: " ") + (rooms.count > 4 ? " and \(rooms.count - 4) more" : "")
             return [
-                id, connection.node, connection.user.isEmpty ? "-" : harmless(connection.user),
-                harmless(connection.address), age((now - min(now, connection.since)) / 1000), "\(connection.lag)",
-                harmless(named),
+                id, connection.node, connection.user.isEmpty ? "-" : sanitized(connection.user),
+                sanitized(connection.address), age((now - min(now, connection.since)) / 1000), "\(connection.lag)",
+                sanitized(named),
             ]
         }
         let lines = TextTable.format(
@@ -114,8 +114,8 @@ struct ClientsCommand: AsyncParsableCommand {
         }
     }
 
-    /// Clients choose these texts, and a terminal would obey control characters in them.
-    private static func harmless(_ text: String) -> String {
+    /// Clients choose these strings, and a terminal would interpret control characters in them.
+    private static func sanitized(_ text: String) -> String {
         text.unicodeScalars.map { $0.properties.generalCategory == .control ? "?" : String($0) }.joined()
     }
 }

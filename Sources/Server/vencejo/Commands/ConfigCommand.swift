@@ -7,7 +7,7 @@ import Node
 struct ConfigCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "config",
-        abstract: "Check the configuration.",
+        abstract: "Check the configuration, or list all settings.",
         subcommands: [Check.self, Settings.self],
         defaultSubcommand: Check.self
     )
@@ -16,18 +16,18 @@ struct ConfigCommand: AsyncParsableCommand {
     struct Check: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "check",
-            abstract: "Check cluster.toml and the environment's overrides; exit 78 when something is wrong."
+            abstract: "Check cluster.toml and environment overrides; exit with 78 if they are invalid."
         )
 
         @OptionGroup var configurationOptions: ConfigurationOptions
 
-        @Flag(name: .long, help: "Print what is in force.")
+        @Flag(name: .long, help: "Print the effective value of every setting.")
         var print = false
 
-        @Flag(name: .long, help: "List what is open to strangers; exit 1 if there is anything.")
+        @Flag(name: .long, help: "List settings that are unsafe in production; exit with 1 if there are any.")
         var production = false
 
-        @Option(name: .long, help: "With --production: a setting that may stay as it is. Can be repeated.")
+        @Option(name: .long, help: "With --production: ignore findings about this setting. Can be repeated.")
         var accept: [String] = []
 
         func validate() throws {
@@ -38,15 +38,15 @@ struct ConfigCommand: AsyncParsableCommand {
             let configuration = try configurationOptions.load(for: .node)
             let nodes = configuration.nodes.map(\.id).joined(separator: ", ")
             // Until other nodes join, there are at most as many replicas as nodes.
-            let copies = min(configuration.replicationFactor, configuration.nodes.count)
+            let replicas = min(configuration.replicationFactor, configuration.nodes.count)
             Output.line(
                 "\(configuration.path): good. Mode \(configuration.mode.rawValue), nodes \(nodes), "
-                    + "\(configuration.cluster.partitions) partitions, copies of each: \(copies)."
+                    + "\(configuration.cluster.partitions) partitions, replicas of each: \(replicas)."
             )
             for warning in configuration.warnings { Output.line("warning: \(warning)") }
             for warning in NodeWarnings.expiry(configuration) { Output.line("warning: \(warning)") }
             if let warning = NodeWarnings.descriptors(configuration) {
-                Output.line("warning: when a node is started as this command was, \(warning)")
+                Output.line("warning: for a node started from this shell, \(warning)")
             }
             for problem in NodeWarnings.files(configuration) {
                 Output.line("warning: a node would not start on this machine as this user: \(problem)")
@@ -61,7 +61,7 @@ struct ConfigCommand: AsyncParsableCommand {
                 Output.line("recommended: \(finding.key): \(finding.advice)")
             }
             let openings = report.openings.filter { !accept.contains($0.key) }
-            guard !openings.isEmpty else { return Output.line("Nothing is open to strangers.") }
+            guard !openings.isEmpty else { return Output.line("Nothing is open to unauthorized clients.") }
             for opening in openings { Output.line("open: \(opening.key): \(opening.advice)") }
             throw ExitCode.failure
         }

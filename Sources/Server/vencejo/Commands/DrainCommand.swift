@@ -9,18 +9,18 @@ import Primitives
 struct DrainCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "drain",
-        abstract: "Empty a node: its leaderships and its clients go to other nodes.",
+        abstract: "Move a node's leaderships and clients to other nodes.",
         discussion: """
-            Shows how many are left until the node is empty; it stays so, and runs, until `vencejo undrain`. Exit \
-            code 0 when everybody went by themselves, 1 when clients were cut off at the end of the budget, the node \
-            kept leaderships or went away.
+            Shows progress until the node is empty. It then keeps running, drained, until `vencejo undrain`. Exits \
+            with 0 if all clients left in time, and with 1 if some were cut off at the end of the budget, or the node \
+            kept leaderships or stopped responding.
             """
     )
 
     @Argument(help: "The node's name.")
     var node: String
 
-    @Option(name: .long, help: "E.g. 30s or 2m; who is left then is cut off. Default: drain.budget of its file.")
+    @Option(name: .long, help: "Time until remaining clients are cut off, e.g. 30s or 2m. Default: drain.budget.")
     var budget: String?
 
     @OptionGroup var configurationOptions: ConfigurationOptions
@@ -29,7 +29,7 @@ struct DrainCommand: AsyncParsableCommand {
         var path = "/drain"
         if let budget {
             guard let interval = SettingText.duration(budget) else {
-                throw ValidationError("--budget is a duration such as 30s, 500ms or 2m")
+                throw ValidationError("--budget must be a duration such as 30s, 500ms or 2m")
             }
             path += "?budget=\(SettingText.duration(interval))"
         }
@@ -42,11 +42,11 @@ struct DrainCommand: AsyncParsableCommand {
             do {
                 drain = try await cluster.status(of: node).drain
             } catch {
-                Output.error("vencejo: \(node) does not answer any more: \(AdminClient.explain(error))")
+                Output.error("vencejo: \(node) stopped responding: \(AdminClient.explain(error))")
                 throw ExitCode.failure
             }
             guard let drain else {
-                Output.error("vencejo: \(node) was told to serve again")
+                Output.error("vencejo: \(node) was undrained in the meantime")
                 throw ExitCode.failure
             }
             let seconds = drain.elapsedMilliseconds / 1000
@@ -60,7 +60,7 @@ struct DrainCommand: AsyncParsableCommand {
 
     private func report(_ drain: StatusReport.Drain) throws {
         Output.line(
-            "\(node) is empty after \(drain.elapsedMilliseconds) ms: \(drain.moved) clients went, "
+            "\(node) is empty after \(drain.elapsedMilliseconds) ms: \(drain.moved) clients moved, "
                 + "\(drain.cut) were cut off, \(drain.owners) leaderships left"
         )
         if drain.cut > 0 || drain.owners > 0 { throw ExitCode.failure }
@@ -83,6 +83,6 @@ struct UndrainCommand: AsyncParsableCommand {
         let cluster = await ClusterAdmin.open(try configurationOptions.load(), until: node)
         try cluster.check(node)
         try await cluster.command("/undrain", to: node)
-        Output.line("\(node) serves again")
+        Output.line("\(node) is back in service")
     }
 }

@@ -8,14 +8,14 @@ import Node
 struct ExplainCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "explain",
-        abstract: "Say whether a client may do something in a room, and by which rule; exit 1 if it may not.",
+        abstract: "Show which rule allows or denies a client's request in a room; exit with 1 if it is denied.",
         discussion: """
             Needs the nodes' configuration and environment, but no running cluster. Without options, the client has \
             no token. Example: vencejo explain publish acme:chat --user ann --role acme
             """
     )
 
-    @Argument(help: "What the client asks for.") var action: AccessExplanation.Request
+    @Argument(help: "The request to check.") var action: AccessExplanation.Request
     @Argument(help: "The name of the room.") var room: String
     @Option(help: "The client's token, for a connection or a subscription; - reads it from standard input.")
     var token: String?
@@ -36,7 +36,7 @@ struct ExplainCommand: AsyncParsableCommand {
         let configuration = try configurationOptions.load()
         let limit = configuration.limits.roomNameBytes
         guard (1...limit).contains(room.utf8.count), room.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7F }) else {
-            throw ValidationError("a room's name has 1 to \(limit) bytes and no control characters")
+            throw ValidationError("a room name must have 1 to \(limit) bytes and no control characters")
         }
         let answer: AccessExplanation
         do {

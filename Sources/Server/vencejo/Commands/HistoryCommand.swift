@@ -13,10 +13,10 @@ struct HistoryCommand: AsyncParsableCommand {
     @Argument(help: "The room.")
     var room: String
 
-    @Option(name: .long, help: "How many at most.")
+    @Option(name: .long, help: "Maximum number of messages.")
     var limit = 20
 
-    @Flag(name: .long, help: "One JSON object a line.")
+    @Flag(name: .long, help: "Print one JSON object per line.")
     var json = false
 
     @OptionGroup var address: ClusterAddress

@@ -10,15 +10,15 @@ struct HotCommand: AsyncParsableCommand {
         commandName: "hot",
         abstract: "Show the busiest partitions, rooms and keys, and how even the load is.",
         discussion: """
-            Asks every node what it does for the partitions that it owns. HOT: a partition with a large part of its \
-            node's load for some time (cluster.hot_share, hot_rate, hot_after). Rates of rooms and keys are estimates.
+            Collects the load of the partitions that each node owns. HOT marks a partition with a sustained large \
+            share of its node's load (cluster.hot_share, hot_rate, hot_after). Rates of rooms and keys are estimates.
             """
     )
 
     @Option(name: [.long, .customLong("last")], help: "How many of the busiest partitions to show.")
     var top = 10
 
-    @Flag(name: .long, help: "A JSON object: node to its load, null for one that does not answer.")
+    @Flag(name: .long, help: "Print a JSON object with each node's load, or null if it does not respond.")
     var json = false
 
     @OptionGroup var configurationOptions: ConfigurationOptions
@@ -29,7 +29,7 @@ struct HotCommand: AsyncParsableCommand {
 
     func run() async throws {
         let answers = await ClusterSurvey.ask(try configurationOptions.load())
-        try ClusterSurvey.tellMissing(answers, "loads")
+        try ClusterSurvey.reportMissing(answers, "loads")
         if json {
             let nodes = answers.map { "\(JSONPayload.quote($0.node.id)):\($0.report?.load?.json() ?? "null")" }
             return Output.line("{\(nodes.joined(separator: ","))}")

@@ -6,16 +6,16 @@ import Console
 import Glibc
 import Primitives
 
-/// `vencejo keys`: manages the keys that encrypt the gossip between nodes.
+/// `vencejo gossip-keys`: manages the keys that encrypt the gossip between nodes.
 struct KeysCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "gossip-keys",
-        abstract: "Show and change the keys of the gossip, on every node, without a restart.",
+        abstract: "List and rotate the keys that encrypt gossip, on all nodes and without a restart.",
         discussion: """
-            A new key comes into use in three steps: `vencejo keys install` gives it to every node, `vencejo keys use \
-            FINGERPRINT` makes every node encrypt with it, `vencejo keys remove FINGERPRINT` takes the old one away. \
-            Each step can be repeated. A node that is away keeps its old keys: use and remove wait for it, unless \
-            --force says that it will not come back. Exit code 1 when a node was not reached or refused.
+            Rotate a key in three steps: `install` adds the new key to every node, `use FINGERPRINT` makes them \
+            encrypt with it, and `remove FINGERPRINT` deletes the old one. Each step is safe to repeat. A node that is \
+            down keeps its old keys, so `use` and `remove` refuse to run until it is back, unless you pass --force. \
+            Exits with 1 if a node was unreachable or refused.
             """,
         subcommands: [ListKeys.self, InstallKey.self, UseKey.self, RemoveKey.self],
         defaultSubcommand: ListKeys.self,
@@ -23,7 +23,7 @@ struct KeysCommand: AsyncParsableCommand {
     )
 }
 
-/// `vencejo keys list`.
+/// `vencejo gossip-keys list`.
 struct ListKeys: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "list",
@@ -37,12 +37,12 @@ struct ListKeys: AsyncParsableCommand {
     }
 }
 
-/// `vencejo keys install`.
+/// `vencejo gossip-keys install`.
 struct InstallKey: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "install",
-        abstract: "Give a key to every node, which decrypt with it from then on.",
-        discussion: "Without --key-file a key is drawn and shown. Keep it: a node that joins later needs it in "
+        abstract: "Add a key to every node, for decryption only at first.",
+        discussion: "Without --key-file, a key is generated and printed. Keep it: a node that joins later needs it in "
             + "VENCEJO_GOSSIP_KEYS."
     )
 
@@ -53,14 +53,14 @@ struct InstallKey: AsyncParsableCommand {
 
     func run() async throws {
         let configuration = try configurationOptions.load()
-        let key = try keyFile.map(read) ?? draw()
+        let key = try keyFile.map(read) ?? generate()
         let outcome = await KeysRound(configuration).run(.install(key: key), force: false)
         if keyFile == nil, outcome.done > 0 { Output.line("key \(key)") }
         try outcome.print()
     }
 
     /// Generates a key with the kernel's random number generator.
-    private func draw() -> String {
+    private func generate() -> String {
         var generator = SystemRandomNumberGenerator()
         return (0..<32).map { _ in
             let byte = UInt8.random(in: 0...255, using: &generator)
@@ -80,15 +80,15 @@ struct InstallKey: AsyncParsableCommand {
     }
 }
 
-/// `vencejo keys use`.
+/// `vencejo gossip-keys use`.
 struct UseKey: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "use",
         abstract: "Make every node encrypt with an installed key."
     )
 
-    @Argument(help: "As `vencejo keys list` shows it.") var fingerprint: String
-    @Flag(name: .long, help: "Even though a node is away or has not got the key: it will not understand the others.")
+    @Argument(help: "The key's fingerprint, as shown by `list`.") var fingerprint: String
+    @Flag(name: .long, help: "Proceed even if a node is down or lacks the key. It will be unable to read gossip.")
     var force = false
     @OptionGroup var configurationOptions: ConfigurationOptions
 
@@ -98,15 +98,15 @@ struct UseKey: AsyncParsableCommand {
     }
 }
 
-/// `vencejo keys remove`.
+/// `vencejo gossip-keys remove`.
 struct RemoveKey: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "remove",
-        abstract: "Take a key that nobody encrypts with from every node."
+        abstract: "Remove a key that is no longer used for encryption from every node."
     )
 
-    @Argument(help: "As `vencejo keys list` shows it.") var fingerprint: String
-    @Flag(name: .long, help: "Even though a node is away or encrypts with it: the others will not understand it.")
+    @Argument(help: "The key's fingerprint, as shown by `list`.") var fingerprint: String
+    @Flag(name: .long, help: "Proceed even if a node is down or still uses the key. Its gossip will be unreadable.")
     var force = false
     @OptionGroup var configurationOptions: ConfigurationOptions
 
@@ -159,7 +159,7 @@ struct KeysRound: Sendable {
         if !force {
             outcome.problems = objections(to: request, before)
             guard outcome.problems.isEmpty else {
-                outcome.problems.append("Nothing was changed. When this is what you want: --force")
+                outcome.problems.append("Nothing was changed. To proceed anyway, pass --force")
                 return outcome
             }
         }
@@ -199,7 +199,7 @@ struct KeysRound: Sendable {
         }
         for answer in answers where answer.report == nil {
             objections.append(
-                "\(answer.name) does not answer (\(answer.reason)): nobody knows which keys it has and encrypts with"
+                "\(answer.name) does not answer (\(answer.reason)): its keys are unknown"
             )
         }
         return objections

@@ -7,7 +7,7 @@ import LogStorage
 struct LogCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "log",
-        abstract: "Look after a node's log on disk.",
+        abstract: "Check, repair and compare the logs on disk.",
         subcommands: [Check.self, Compare.self]
     )
 
@@ -15,7 +15,7 @@ struct LogCommand: AsyncParsableCommand {
     struct Check: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "check",
-            abstract: "Read everything in a data directory and say what is damaged and what is lost.",
+            abstract: "Scan a data directory and report damaged and lost data.",
             discussion: """
                 The node must not be running. Exit codes: 0 all good, 1 damage, 2 not a data directory, in use, or \
                 unreadable.
@@ -25,7 +25,7 @@ struct LogCommand: AsyncParsableCommand {
         @Argument(help: "The node's data directory.")
         var directory: String
 
-        @Flag(name: .long, help: "Cut what was never acknowledged as durable (a torn tail); nothing else is changed.")
+        @Flag(name: .long, help: "Truncate a torn tail, which was never acknowledged. Changes nothing else.")
         var repair = false
 
         @Flag(name: .long, help: "Print a JSON object.")
@@ -44,7 +44,7 @@ struct LogCommand: AsyncParsableCommand {
             } catch {
                 Output.error("vencejo: \(directory): \(error)")
                 if case .locked = error {
-                    Output.error("Stop the node first: the check needs the directory to itself.")
+                    Output.error("Stop the node first: the check needs exclusive access to the directory.")
                 }
                 throw ExitCode(2)
             }

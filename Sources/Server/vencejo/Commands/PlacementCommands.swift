@@ -9,17 +9,17 @@ import Primitives
 struct RebalanceCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "rebalance",
-        abstract: "Level the partitions over the nodes, or show what that would move.",
+        abstract: "Spread partitions evenly across the nodes.",
         discussion: """
-            The cluster does this by itself when nodes come, go or change their weight. It is for what was moved by \
-            hand. Copies are sent a few at a time; `vencejo status` shows how far it is.
+            The cluster rebalances automatically when nodes join, leave or change weight, so this is only needed after \
+            manual moves. Replicas move a few at a time; `vencejo status` shows the progress.
             """
     )
 
     @Flag(name: .long, help: "Only show what would move, and what it costs.")
     var dryRun = false
 
-    @Flag(name: .long, help: "A JSON object.")
+    @Flag(name: .long, help: "Print the plan as JSON.")
     var json = false
 
     @OptionGroup var configurationOptions: ConfigurationOptions
@@ -28,7 +28,7 @@ struct RebalanceCommand: AsyncParsableCommand {
         let body = try await AnyNode.post("/rebalance" + (dryRun ? "?dry-run=1" : ""), configurationOptions)
         if json { return Output.line(String(decoding: body, as: UTF8.self)) }
         let plan = try PlacementPlan(json: body)
-        guard !plan.moves.isEmpty else { return Output.line("Nothing to move: the partitions are level.") }
+        guard !plan.moves.isEmpty else { return Output.line("Nothing to move: the partitions are balanced.") }
         var rows = [["PARTITION", "NOW", "THEN", "COPIES TO"]]
         for move in plan.moves {
             let added = move.added.isEmpty ? "-" : move.added.joined(separator: " ")
@@ -37,7 +37,7 @@ struct RebalanceCommand: AsyncParsableCommand {
         for line in TextTable.format(rows, right: [0]) { Output.line(line) }
         Output.line()
         Output.line(
-            "\(plan.moves.count) partitions: \(plan.copies) copies to send, \(plan.owners) owners to change"
+            "\(plan.moves.count) partitions: \(plan.copies) replicas to move, \(plan.owners) owners to change"
                 + (dryRun ? " (nothing was done)" : "")
         )
     }
@@ -48,7 +48,7 @@ struct MoveCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "move",
         abstract: "Make a node the owner of a partition.",
-        discussion: "A node that has no copy of it gets one first, in the place of the owner so far."
+        discussion: "If the node has no replica of the partition, it first takes over that of the current owner."
     )
 
     @Argument(help: "The partition's number, as `vencejo status` shows it.")
@@ -61,7 +61,7 @@ struct MoveCommand: AsyncParsableCommand {
 
     func run() async throws {
         _ = try await AnyNode.post("/move?partition=\(partition)&node=\(node)", configurationOptions)
-        Output.line("partition \(partition) goes to \(node)")
+        Output.line("partition \(partition) is moving to \(node)")
     }
 }
 
@@ -69,16 +69,16 @@ struct MoveCommand: AsyncParsableCommand {
 struct RevokeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "revoke",
-        abstract: "Disconnect a user from all nodes, and accept no token that was issued until now.",
-        discussion: "The user can come back with a new token from your backend. Tokens need the claim iat for that."
+        abstract: "Disconnect a user from all nodes, and reject their tokens issued so far.",
+        discussion: "The user can reconnect with a new token from your backend, provided that it has an iat claim."
     )
 
-    @Argument(help: "The user, as in the claim sub.")
+    @Argument(help: "The user, as in the sub claim.")
     var user: String
 
     @Option(
         name: .customLong("for"),
-        help: "The longest time that a token or certificate of the user is valid, e.g. 24h."
+        help: "How long to keep the revocation: the longest lifetime of the user's tokens or certificates, e.g. 24h."
     )
     var period = "720h"
 
@@ -89,7 +89,7 @@ struct RevokeCommand: AsyncParsableCommand {
 
     func run() async throws {
         guard let period = SettingText.duration(period) else {
-            throw ValidationError("--for is a duration such as 24h or 30m")
+            throw ValidationError("--for must be a duration such as 24h or 30m")
         }
         let query = "user=\(AnyNode.escaped(user))&for=\(SettingText.duration(period))" + (undo ? "&undo=1" : "")
         _ = try await AnyNode.post("/revoke?" + query, configurationOptions)
@@ -101,24 +101,24 @@ struct RevokeCommand: AsyncParsableCommand {
 struct LeaveCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "leave",
-        abstract: "Take a node out of the cluster for good.",
+        abstract: "Decommission a node: move its data and remove it from the cluster.",
         discussion: """
-            Its partitions are copied to the others first; when it carries nothing any more, it stops by itself. For a \
-            restart use `vencejo drain`, or just stop it.
+            The node exits once its replicas have moved to other nodes. For a restart, use `vencejo drain`, or just \
+            stop it.
             """
     )
 
     @Argument(help: "The node's name.")
     var node: String
 
-    @Flag(name: .long, help: "It stays after all.")
+    @Flag(name: .long, help: "Keep the node in the cluster after all.")
     var cancel = false
 
     @OptionGroup var configurationOptions: ConfigurationOptions
 
     func run() async throws {
         _ = try await AnyNode.post("/\(cancel ? "stay" : "leave")?node=\(node)", configurationOptions)
-        Output.line(cancel ? "\(node) stays" : "\(node) leaves when the others have its partitions")
+        Output.line(cancel ? "\(node) stays" : "\(node) will leave once its replicas have moved")
     }
 }
 
@@ -126,10 +126,10 @@ struct LeaveCommand: AsyncParsableCommand {
 struct ForgetCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "forget",
-        abstract: "Remove a node that does not come back.",
+        abstract: "Forcibly remove a node that will not come back.",
         discussion: """
-            Its partitions are copied to others at once, instead of after cluster.replace_after. The cluster never \
-            takes it back with the disk that it had.
+            Its replicas are rebuilt on other nodes immediately, instead of after cluster.replace_after. It can never \
+            rejoin with its old data directory.
             """
     )
 
@@ -165,7 +165,7 @@ struct WeightCommand: AsyncParsableCommand {
 
     func run() async throws {
         _ = try await AnyNode.post("/weight?node=\(node)&weight=\(weight)", configurationOptions)
-        Output.line("\(node) gets weight \(weight): `vencejo status` shows how far the copies are")
+        Output.line("\(node) gets weight \(weight): `vencejo status` shows the progress of rebalancing")
     }
 }
 
@@ -173,17 +173,17 @@ struct WeightCommand: AsyncParsableCommand {
 struct EventsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "events",
-        abstract: "What happened lately, on all nodes, oldest first.",
-        discussion: "Take-overs with their durations, suspicions, losses of quorum, members, placements, drains."
+        abstract: "Show recent events from all nodes, oldest first.",
+        discussion: "Covers failovers and their durations, suspected nodes, quorum loss, membership, placement, drains."
     )
 
-    @Option(name: .long, help: "At most so many, the newest.")
+    @Option(name: .long, help: "How many of the newest events to show.")
     var last = 100
 
-    @Option(name: .long, help: "Of this kind only: \(StatusReport.Event.kinds.joined(separator: ", ")).")
+    @Option(name: .long, help: "Show only this kind: \(StatusReport.Event.kinds.joined(separator: ", ")).")
     var kind: String?
 
-    @Flag(name: .long, help: "A JSON object per line.")
+    @Flag(name: .long, help: "Print one JSON object per line.")
     var json = false
 
     @OptionGroup var configurationOptions: ConfigurationOptions
@@ -192,7 +192,7 @@ struct EventsCommand: AsyncParsableCommand {
         if last < 1 { throw ValidationError("--last must be at least 1") }
         let kinds = StatusReport.Event.kinds
         if let kind, !kinds.contains(kind) {
-            throw ValidationError("there is no kind \"\(kind)\" of events; there are \(kinds.joined(separator: ", "))")
+            throw ValidationError("unknown event kind \"\(kind)\"; choose from \(kinds.joined(separator: ", "))")
         }
     }
 
@@ -215,6 +215,6 @@ struct EventsCommand: AsyncParsableCommand {
                 Output.line("\(TimeText.utc(row.event.time))  \(row.node)  \(row.event.kind)  \(row.event.text)")
             }
         }
-        try ClusterSurvey.tellMissing(answers, "events")
+        try ClusterSurvey.reportMissing(answers, "events")
     }
 }

@@ -9,7 +9,7 @@ struct PublishCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "publish",
         abstract: "Publish one message and wait for its acknowledgement.",
-        discussion: "TEXT is sent as it is when it is JSON, else as a JSON string."
+        discussion: "The text is sent unchanged if it is valid JSON, and otherwise as a JSON string."
     )
 
     @Argument(help: "The room.")

@@ -9,7 +9,7 @@ struct QuotasCommand: AsyncParsableCommand {
         abstract: "Show how much of the cluster-wide quotas is in use.",
         discussion: """
             Lists the roles and namespaces with a quota, and the users with the most connections. Exit code 1 if the \
-            clients of a node are not counted.
+            clients of a node are not counted. A user's limit is followed by the roles that override it.
             """
     )
 

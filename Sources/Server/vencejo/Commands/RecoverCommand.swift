@@ -11,16 +11,15 @@ import Primitives
 struct RecoverCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "recover",
-        abstract: "Go on after the permanent loss of a majority: what only the lost disks had is given up.",
+        abstract: "Recover from a permanent loss of quorum, giving up data that only the lost disks had.",
         discussion: """
-            For when the disks of so many nodes are gone that groups have no majority any more. All nodes that are \
-            left must be stopped. With several of them, each writes a report first, and each is then recovered with \
-            the reports of all others. Exit codes: 0 done, or nothing to do; 1 not done.\
-            See docs/operations/recovery.md.
+            Use this when so many disks are gone that Raft groups have no majority. Stop all surviving nodes first. If \
+            there are several, write a report on each, then recover each with the reports of all the others. Exits \
+            with 0 if it succeeded or had nothing to do, and with 1 otherwise. See docs/operations/recovery.md.
             """
     )
 
-    @Option(name: .long, help: "Which [[node]] of the file this is. Default: $VENCEJO_NODE.")
+    @Option(name: .long, help: "The id of this node in the configuration. Default: $VENCEJO_NODE.")
     var node: String?
 
     @OptionGroup var configurationOptions: ConfigurationOptions
@@ -40,7 +39,7 @@ struct RecoverCommand: AsyncParsableCommand {
     @Flag(name: .long, help: "Only show what would be done.")
     var dryRun = false
 
-    @Flag(name: .long, help: "Do it, and lose for ever what only the lost disks had.")
+    @Flag(name: .long, help: "Proceed, and permanently lose data that only the lost disks had.")
     var acceptDataLoss = false
 
     func validate() throws {
@@ -122,7 +121,7 @@ enum RecoveryText {
             nodes.first { $0.id == id }?.name ?? plan.control.formerNodes.first { $0.id == id }?.name ?? "\(id)"
         }
         func names(_ ids: [NodeID]) -> String { ids.isEmpty ? "-" : ids.map(name).sorted().joined(separator: " ") }
-        var rows = [["GROUP", "MEMBERS", "COPIES HERE", "LAST ENTRY", "TERM", "THEN", "WHAT MAY BE LOST"]]
+        var rows = [["GROUP", "MEMBERS", "SURVIVORS", "LAST ENTRY", "TERM", "THEN", "WHAT MAY BE LOST"]]
         for group in plan.groups {
             let then: String
             var loss = "nothing"
@@ -130,11 +129,11 @@ enum RecoveryText {
             switch group.outcome {
             case .unchanged: then = "unchanged"
             case .goesOn(let node):
-                then = "goes on at \(name(node))"
+                then = "continues on \(name(node))"
                 loss = "what only \(gone) had after it"
                 if group.members.allSatisfy({ group.holders.contains($0) }) { loss = "nothing" }
             case .beginsEmpty(let node):
-                then = "begins empty at \(name(node))"
+                then = "starts empty on \(name(node))"
                 loss = "everything"
             }
             rows.append([
@@ -146,18 +145,20 @@ enum RecoveryText {
         lines.append("")
         if plan.isEmpty {
             let lost = plan.lost.map(\.name).joined(separator: ", ")
-            lines.append("Every group has a majority without the lost nodes, or goes on already: nothing is rewritten.")
+            lines.append(
+                "Every group has a majority without the lost nodes, or is already recovered: nothing is rewritten."
+            )
             if !lost.isEmpty { lines.append("Start the others, then: vencejo forget (\(lost))") }
             return lines
         }
         let count = plan.groups.count { $0.outcome != .unchanged }
         lines.append(
-            "\(count) of \(plan.groups.count) groups go on in term \(plan.term), "
+            "\(count) of \(plan.groups.count) groups continue in term \(plan.term), "
                 + "\(plan.partitions.count) of them partitions."
         )
         if !plan.lost.isEmpty {
             let lost = plan.lost.map(\.name).sorted().joined(separator: ", ")
-            lines.append("\(lost): given up for ever, even should a disk turn up again.")
+            lines.append("\(lost): removed permanently, even if a disk turns up again.")
         }
         return lines
     }

@@ -14,19 +14,19 @@ struct ServeCommand: AsyncParsableCommand {
         commandName: "serve",
         abstract: "Run one node in the foreground.",
         discussion: """
-            SIGTERM or Ctrl-C stops it: leadership is handed over, clients are told to go within [drain] budget, the \
-            log is synced. A second one ends it at once. SIGHUP has it read its configuration again: the log level, \
-            [drain], the secret, keys, audience, issuer and roles claim of tokens, and the certificates of [tls] and \
-            [mesh] change at once, the rest at its next start.
+            SIGTERM or Ctrl-C shuts the node down gracefully: it transfers its leaderships, asks clients to leave \
+            within drain.budget, and syncs the log. A second signal makes it exit immediately. SIGHUP reloads the log \
+            level, [drain], the token settings (secret, keys, audience, issuer and roles claim), and the certificates \
+            in [tls] and [mesh]. Other changes need a restart.
             """
     )
 
-    @Option(name: .long, help: "Which [[node]] of the file this is. Default: $VENCEJO_NODE.")
+    @Option(name: .long, help: "The id of this node in the configuration. Default: $VENCEJO_NODE.")
     var node: String?
 
     @OptionGroup var configurationOptions: ConfigurationOptions
 
-    @Option(name: .long, help: "Least severe messages that are written. Default: admin.log_level of the file.")
+    @Option(name: .long, help: "Minimum severity to log. Default: admin.log_level.")
     var logLevel: Logger.Level?
 
     @Option(name: .long, help: "Keep the node's data in DIR/<node> instead of its data_dir.")
@@ -35,7 +35,7 @@ struct ServeCommand: AsyncParsableCommand {
     @Option(
         name: .long,
         help: ArgumentHelp(
-            "Join the cluster of this node instead of forming one: host:gossip_port. May be repeated.",
+            "Join an existing cluster through a member's host:gossip_port, instead of forming one. Can be repeated.",
             valueName: "host:port"
         )
     )
@@ -65,15 +65,15 @@ struct ServeCommand: AsyncParsableCommand {
                 throw ValidationError("--join \(address): \(refusal)")
             }
         }
-        place(&configuration)
+        applyDataOption(to: &configuration)
         LogThreshold.set(logLevel ?? Logger.Level(configuration.admin.logLevel))
         let format = configuration.admin.logFormat
         LoggingSystem.bootstrap { ThresholdLogHandler(label: $0, format: format) }
         let logger = Logger(label: name)
-        // The node outlives the reader of its log.
+        // Keep running if the process that reads the log exits.
         signal(SIGPIPE, SIG_IGN)
         let output = LogOutput.standardError
-        output.reportDrops { logger.warning("\($0) log lines were dropped, because standard error did not take them") }
+        output.reportDrops { logger.warning("\($0) log lines were dropped, because standard error was blocked") }
         do {
             // In Redis mode, a node stores nothing and may have no writable directory.
             if configuration.mode != .redis { try DirectoryTree.make(configuration.nodes[index].dataDirectory) }
@@ -92,7 +92,7 @@ struct ServeCommand: AsyncParsableCommand {
     }
 
     /// Applies `--data` to the nodes' data directories.
-    private func place(_ configuration: inout ClusterConfiguration) {
+    private func applyDataOption(to configuration: inout ClusterConfiguration) {
         guard let data else { return }
         for index in configuration.nodes.indices {
             configuration.nodes[index].dataDirectory = "\(data)/\(configuration.nodes[index].id)"
@@ -105,9 +105,11 @@ struct ServeCommand: AsyncParsableCommand {
         live.add(explicit == nil ? ["admin.log_level"] : []) { new in
             { LogThreshold.set(explicit ?? Logger.Level(new.admin.logLevel)) }
         }
-        let reload = ConfigurationReload(path: configuration.path, live: live, logger: logger) { place(&$0) }
+        let reload = ConfigurationReload(path: configuration.path, live: live, logger: logger) {
+            applyDataOption(to: &$0)
+        }
         let join = join
-        // SIGHUP must be handled before the node starts, because it would end the process.
+        // SIGHUP must be handled before the node starts, because it would kill the process.
         let hangups = await Hangup.stream()
         let service = Task {
             try await NodeService.run(configuration: configuration, node: name, join: join, live: live, logger: logger)
@@ -123,7 +125,7 @@ struct ServeCommand: AsyncParsableCommand {
             }
         }
         if stopWithInput {
-            // The parent process holds the other end of standard input, which closes when the parent ends.
+            // The parent process holds the other end of standard input, which closes when the parent exits.
             BackgroundThread.detach {
                 LineReader.read(STDIN_FILENO) { _ in }
                 service.cancel()
@@ -136,8 +138,8 @@ struct ServeCommand: AsyncParsableCommand {
     static func hint(for error: any Error, _ node: ClusterConfiguration.Node) -> String? {
         switch error {
         case StorageError.locked:
-            "Is \(node.id) already running? One process at a time may have \(node.dataDirectory)."
-        case StorageError.full: "Make room on the disk of \(node.dataDirectory), then start again."
+            "Is \(node.id) already running? Only one process at a time can use \(node.dataDirectory)."
+        case StorageError.full: "Free up space on the disk of \(node.dataDirectory), then start again."
         case StorageError.corrupt, StorageError.unsupported:
             "Try: vencejo log check \(node.dataDirectory)"
         default: nil

@@ -9,18 +9,18 @@ import Primitives
 struct StatusCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "status",
-        abstract: "Ask every node how the cluster is.",
+        abstract: "Show the state of the cluster and of each node.",
         discussion: """
-            Works on every machine where one node answers: it asks the others. Exit code 0 when all members of the \
-            cluster answer and every partition has all of its copies, and equal ones, so that a node may be stopped \
-            or replaced; 1 otherwise, and also while full disks refuse writes or every node is drained.
+            Needs to reach only one node, which queries the others. Exits with 0 if all members respond and every \
+            partition has all its replicas, with none diverging, so that a node can safely be stopped or replaced. \
+            Exits with 1 otherwise, and also while full disks reject writes or every node is drained.
             """
     )
 
-    @Flag(name: .long, help: "A JSON object: node to its report, null for one that does not answer.")
+    @Flag(name: .long, help: "Print a JSON object with each node's report, or null if it does not respond.")
     var json = false
 
-    @Flag(name: .long, help: "Also what happened lately: take-overs, suspicions, losses of quorum.")
+    @Flag(name: .long, help: "Also show recent events, such as failovers, suspected nodes and quorum loss.")
     var events = false
 
     @Flag(name: .long, help: "On a local cluster, also show the warnings that only matter in production.")
@@ -72,7 +72,7 @@ struct StatusCommand: AsyncParsableCommand {
             }
         }
         if let health = ClusterSurvey.worst(reports), !health.healthy {
-            Output.line("\nThe cluster is not whole: \(health.reason)")
+            Output.line("\nThe cluster is not healthy: \(health.reason)")
             if health.missingCopies ?? 0 > 0 { Output.line("Do not stop or replace another node until it is.") }
         }
         if ClusterSurvey.isFullyDrained(answers) {
@@ -87,7 +87,7 @@ struct StatusCommand: AsyncParsableCommand {
             Output.line("Keep one. Stop the other nodes, remove their data directories, and start them with --join.")
         }
         for node in configuration.nodes where !answers.contains(where: { $0.node.id == node.id }) {
-            Output.line("\n\(node.id) is in \(configuration.path), and not in the cluster")
+            Output.line("\n\(node.id) is in \(configuration.path), but not in the cluster")
         }
         for node in best.nodes {
             guard let skew = node.clockSkewMilliseconds, skew.magnitude >= 1000 else { continue }
@@ -117,9 +117,9 @@ struct StatusCommand: AsyncParsableCommand {
     private static func diskAdvice(_ report: StatusReport) -> String {
         switch report.diskProblem {
         case "slow": "its disk is slow, so others own its partitions. Check the disk's latency and I/O limits"
-        case "full": "its disk has no room, so others own its partitions. Free space, or lower log.min_free_disk"
+        case "full": "its disk is full, so others own its partitions. Free space, or lower log.min_free_disk"
         case "lost": "it has lost its data directory and is about to exit. Its log says what to do"
-        default: "its disk has no room or does not answer, so others own its partitions"
+        default: "its disk is full or unresponsive, so others own its partitions"
         }
     }
 
@@ -146,7 +146,7 @@ struct ClusterSurvey {
     }
 
     /// Prints to standard error which nodes' data is missing, and exits if no node has answered.
-    static func tellMissing(_ answers: [Answer], _ part: String) throws {
+    static func reportMissing(_ answers: [Answer], _ part: String) throws {
         for answer in answers where answer.report == nil {
             Output.error("vencejo: \(part) of \(answer.node.id) are missing: \(answer.reason)")
         }
@@ -156,8 +156,8 @@ struct ClusterSurvey {
         }
     }
 
-    /// True if every member answers, and none knows of a copy that is missing or differs. Nodes below feature level 3
-    /// cannot know, so there all members have to be ready.
+    /// True if every member answers, and none knows of a replica that is missing or differs. Nodes below feature level
+    /// 3 cannot know, so there all members have to be ready.
     ///
     /// A node of feature level 1 answers on its own machine only. During an upgrade from there, it is enough that
     /// others see it up.
@@ -186,7 +186,7 @@ struct ClusterSurvey {
         Set(reports.filter { $0.mode == "cluster" }.compactMap(\.clusterID)).sorted()
     }
 
-    /// The cluster's condition as the node sees it that misses the most. Nodes learn of changes a moment apart.
+    /// The most pessimistic view of the cluster's health. Nodes learn of changes a moment apart.
     static func worst(_ reports: [StatusReport]) -> StatusReport.Health? {
         reports.compactMap(\.health).max { one, other in
             (one.healthy ? 0 : 1, one.missingCopies ?? 0) < (other.healthy ? 0 : 1, other.missingCopies ?? 0)

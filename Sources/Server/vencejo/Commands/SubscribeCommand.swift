@@ -9,9 +9,9 @@ import VencejoClient
 struct SubscribeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "subscribe",
-        abstract: "Print a room's messages as they come; survives the loss of nodes.",
+        abstract: "Print a room's messages as they arrive, even across node failures.",
         discussion: """
-            Connects again by itself, to any node, and continues after the last message. Messages go to standard \
+            Reconnects automatically to any node, and resumes after the last message. Messages go to standard \
             output, everything else to standard error.
             """
     )
@@ -19,25 +19,25 @@ struct SubscribeCommand: AsyncParsableCommand {
     @Argument(help: "The room.")
     var room: String
 
-    @Option(name: .long, help: "Begin after this offset (0 with --epoch: from the beginning).")
+    @Option(name: .long, help: "Start after this offset (0 with --epoch: from the beginning).")
     var from: UInt64?
 
-    @Flag(name: .long, help: "Begin with the oldest message that is kept.")
+    @Flag(name: .long, help: "Start with the oldest retained message.")
     var fromStart = false
 
     @Option(name: .long, help: "The epoch that --from belongs to; default: the room's current one.")
     var epoch: String?
 
-    @Option(name: .long, help: "Stop after so many messages.")
+    @Option(name: .long, help: "Stop after this many messages.")
     var count: Int?
 
-    @Flag(name: .long, help: "One JSON object a line.")
+    @Flag(name: .long, help: "Print one JSON object per line.")
     var json = false
 
     @OptionGroup var address: ClusterAddress
 
     func validate() throws {
-        if fromStart, from != nil { throw ValidationError("--from and --from-start exclude each other") }
+        if fromStart, from != nil { throw ValidationError("--from and --from-start are mutually exclusive") }
         if epoch != nil, from == nil { throw ValidationError("--epoch needs --from") }
         if let epoch, EpochText.parse(Array(epoch.utf8)[...]) == nil {
             throw ValidationError("\"\(epoch)\" is not an epoch: hexadecimal digits, as publish and history print it")
@@ -60,17 +60,17 @@ struct SubscribeCommand: AsyncParsableCommand {
             case .subscribed(let position, let wasRecovering, let recovered):
                 let place = position.map { " after offset \($0.offset), epoch \(JSONPayload.epoch($0.epoch))" } ?? ""
                 note("subscribed to \(room)\(place)")
-                if wasRecovering, !recovered { note("something before that is no longer kept") }
+                if wasRecovering, !recovered { note("some earlier messages are no longer retained") }
             case .gap(let first, let last, let reason): note("offsets \(first)...\(last) are lost here: \(reason)")
             case .dropped(let number): note("\(number) messages were dropped: this reader is too slow")
             case .disconnected(let code, let reconnects):
-                note("disconnected (\(code))" + (reconnects ? ", connecting again" : ""))
+                note("disconnected (\(code))" + (reconnects ? ", reconnecting" : ""))
             case .ended(let failure):
                 if let failure { Output.error("vencejo: \(FailureText.describe(failure))") }
                 throw ExitCode.failure
             }
         }
-        Output.error("vencejo: this reader fell too far behind; begin again with --from")
+        Output.error("vencejo: this reader fell too far behind; resume with --from")
         throw ExitCode.failure
     }
 

@@ -9,24 +9,26 @@ import Tokens
 struct TokenCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "token",
-        abstract: "Make a token for a client, signed with auth.token_secret.",
+        abstract: "Create a token for a client, signed with auth.token_secret.",
         discussion: """
-            For trying things out: `curl`, an SDK's getToken, or /ws?token=. In production your backend makes the \
-            tokens, with any library for JSON Web Tokens. docs/operations/security.md has examples.
+            For trying things out: `curl`, an SDK's getToken, or /ws?token=. In production your backend issues the \
+            tokens, with any JWT library. docs/web/tokens.md has examples.
             """
     )
 
     @Option(help: "The user's name. Without it, the client is a guest.") var user: String?
     @Option(name: .customLong("role"), help: "A role of the client. Can be repeated.") var roles: [String] = []
-    @Option(name: .customLong("room"), help: "A room that the client is in from the start. Can be repeated.")
+    @Option(name: .customLong("room"), help: "A room that the client joins when it connects. Can be repeated.")
     var rooms: [String] = []
-    @Option(help: "Make a token for a subscription to this room instead, which the client sends with its request.")
+    @Option(help: "Create a subscription token for this room instead, which the client sends with its request.")
     var subscription: String?
     @Option(help: "Seconds until the token expires; 0: never.") var ttl = 3600
     @OptionGroup var configurationOptions: ConfigurationOptions
 
     func validate() throws {
-        if !(0...315_360_000).contains(ttl) { throw ValidationError("--ttl is 0 to 315360000 seconds (ten years)") }
+        if !(0...315_360_000).contains(ttl) {
+            throw ValidationError("--ttl must be 0 to 315360000 seconds (ten years)")
+        }
     }
 
     func run() throws {

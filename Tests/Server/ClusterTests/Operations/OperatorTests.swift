@@ -335,7 +335,7 @@ extension StatusReport {
         }
         #expect(written.sorted() == StatusReport.Event.kinds)
         for (arguments, reason) in [
-            (["events", "--kind", "foo"], "there is no kind \"foo\" of events; there are breaker, clock, "),
+            (["events", "--kind", "foo"], "unknown event kind \"foo\"; choose from breaker, clock, "),
             (["events", "--last", "0"], "--last must be at least 1"), (["weight", "n1", "300"], "must be 1 to 100"),
             (["serve", "--log-level", "loud"], "- critical"),
         ] {

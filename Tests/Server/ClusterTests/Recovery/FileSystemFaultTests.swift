@@ -94,7 +94,7 @@ extension RealProcesses {
                 #expect(try await eventually(within: 15) { try await !cluster.status(0).diskHealthy })
                 let text = try await Executable.run(["status", "--config", cluster.configurationPath]).lines.joined()
                 try Self.set("slow", false, cluster)
-                #expect(text.contains("disk slow") && text.contains("latency") && !text.contains("no room"), "\(text)")
+                #expect(text.contains("disk slow") && text.contains("latency") && !text.contains("is full"), "\(text)")
                 #expect(text.contains("reports no birth times"), "\(text)")
                 #expect(try await cluster.hasEvent("the disk is slow", at: [0]))
                 _ = try await published

@@ -81,7 +81,7 @@ extension RealProcesses {
 
                 let dry = try await Self.recover(cluster, 0, "--lost", "n2,n3", "--dry-run")
                 #expect(dry.exit == .code(0) && dry.text.contains("Nothing was done"), "\(dry)")
-                #expect(dry.text.contains("goes on at n1"), "\(dry)")
+                #expect(dry.text.contains("continues on n1"), "\(dry)")
                 let one = try await Self.recover(cluster, 0, "--lost", "n2", "--accept-data-loss")
                 #expect(one.exit == .code(1) && one.text.contains("n3: neither said to be lost"), "\(one)")
                 let unasked = try await Self.recover(cluster, 0, "--lost", "n2,n3")
