@@ -14,7 +14,7 @@ package struct AdminAccess: Sendable {
         private let verifier: (any TokenVerifier)?
         private let revocations: @Sendable () -> Revocations
         /// The roles that grant each permission.
-        private let roles: [(right: Right, names: [String])]
+        private let roles: [(permission: Permission, names: [String])]
 
         /// - Parameters:
         ///   - verifier: Nil: there are no tokens.
@@ -45,20 +45,22 @@ package struct AdminAccess: Sendable {
         }
 
         private func sender(_ user: [UInt8], _ own: [String]) -> Sender? {
-            guard let right = roles.first(where: { $0.names.contains(where: own.contains) })?.right else { return nil }
-            return Sender(right: right, user: String(decoding: user, as: UTF8.self))
+            guard let permission = roles.first(where: { $0.names.contains(where: own.contains) })?.permission else {
+                return nil
+            }
+            return Sender(permission: permission, user: String(decoding: user, as: UTF8.self))
         }
     }
 
     /// Who has sent a request.
     struct Sender {
-        var right: Right
+        var permission: Permission
         /// Empty if unknown. Only a token or a certificate proves it, because operators share the password.
         var user = ""
     }
 
     /// What a request needs, or what its sender may do.
-    enum Right: Int, Comparable, Sendable {
+    enum Permission: Int, Comparable, Sendable {
         /// Metrics and health. Monitors and balancers ask for them without a password.
         case monitor
         case read
@@ -67,7 +69,7 @@ package struct AdminAccess: Sendable {
         /// Irreversible requests, and those that rotate gossip keys.
         case own
 
-        static func < (one: Right, other: Right) -> Bool { one.rawValue < other.rawValue }
+        static func < (one: Permission, other: Permission) -> Bool { one.rawValue < other.rawValue }
     }
 
     private let password: [UInt8]
@@ -82,7 +84,7 @@ package struct AdminAccess: Sendable {
     }
 
     /// What the request for `path` needs. `path` has no `/nodes/<name>` in front.
-    static func need(isPost: Bool, path: String) -> Right {
+    static func requiredPermission(isPost: Bool, path: String) -> Permission {
         // A backup contains all messages and password hashes.
         if path.hasPrefix(AdminDispatcher.backup) { return .own }
         // Nodes send these to each other. They can put anybody into any room.
@@ -96,19 +98,19 @@ package struct AdminAccess: Sendable {
         let basic = AdminAccess.basic(head)
         let user = basic.map { String(decoding: $0.user, as: UTF8.self) } ?? ""
         guard !password.isEmpty || !readPassword.isEmpty || operators != nil else {
-            return Sender(right: .own, user: user)
+            return Sender(permission: .own, user: user)
         }
         let bearer = head.credentials("bearer").map { Array($0) }
-        let holder = certificate.flatMap { operators?.sender($0, at: time) } ?? Sender(right: .monitor)
+        let holder = certificate.flatMap { operators?.sender($0, at: time) } ?? Sender(permission: .monitor)
         guard let given = bearer ?? basic?.password, !given.isEmpty else { return holder }
         if Digest.constantTimeEqual(given, password) {
-            return Sender(right: .own, user: holder.user.isEmpty ? user : holder.user)
+            return Sender(permission: .own, user: holder.user.isEmpty ? user : holder.user)
         }
-        if Digest.constantTimeEqual(given, readPassword), holder.right < .read {
-            return Sender(right: .read, user: user)
+        if Digest.constantTimeEqual(given, readPassword), holder.permission < .read {
+            return Sender(permission: .read, user: user)
         }
         guard let bearer, let named = operators?.sender(token: bearer, at: time) else { return holder }
-        return named.right < holder.right ? holder : named
+        return named.permission < holder.permission ? holder : named
     }
 
     private static func basic(_ head: HTTPRequestHead) -> (user: [UInt8], password: [UInt8])? {

@@ -31,7 +31,7 @@ struct AdminHandler: Sendable {
     ) async -> AdminReply {
         let time = Timestamp(Date().timeIntervalSince1970 * 1000)
         let sender = access.sender(head, client.certificate, at: time)
-        let reply = await answer(head, body, sender.right)
+        let reply = await answer(head, body, sender.permission)
         // Without the body, which may have a key.
         let target = AdminHandler.target(head)
         let isCommand = head.method == .post
@@ -41,7 +41,9 @@ struct AdminHandler: Sendable {
             let path = AdminDispatcher.parts(of: target).path
             denials?.note(refusal: refusal, "\(client.address)\(user): \(path)", via: "admin")
         }
-        guard isCommand || auditsReads && AdminHandler.need(target, isPost: false) > .monitor else { return reply }
+        guard isCommand || auditsReads && AdminHandler.requiredPermission(target, isPost: false) > .monitor else {
+            return reply
+        }
         if isCommand {
             logger.notice(
                 "command of an operator",
@@ -65,7 +67,7 @@ struct AdminHandler: Sendable {
     /// Only an operator who restores rooms may send a long body: it has to hold the largest entry of a log.
     func bodyLimit(_ head: HTTPRequestHead, _ certificate: CertificateHolder?) -> Int {
         guard AdminHandler.target(head) == AdminDispatcher.rooms,
-            access.sender(head, certificate, at: Timestamp(Date().timeIntervalSince1970 * 1000)).right == .own
+            access.sender(head, certificate, at: Timestamp(Date().timeIntervalSince1970 * 1000)).permission == .own
         else { return AdminRequest.portBodyLimit }
         return 17 << 20
     }
@@ -76,8 +78,8 @@ struct AdminHandler: Sendable {
         return target
     }
 
-    private static func need(_ target: String, isPost: Bool) -> AdminAccess.Right {
-        AdminAccess.need(isPost: isPost, path: path(of: target))
+    private static func requiredPermission(_ target: String, isPost: Bool) -> AdminAccess.Permission {
+        AdminAccess.requiredPermission(isPost: isPost, path: path(of: target))
     }
 
     /// The path at the node that answers.
@@ -85,7 +87,9 @@ struct AdminHandler: Sendable {
         AdminDispatcher.parts(of: AdminDispatcher.forwarded(target)?.target ?? target).path
     }
 
-    private func answer(_ head: HTTPRequestHead, _ body: [UInt8], _ right: AdminAccess.Right) async -> AdminReply {
+    private func answer(_ head: HTTPRequestHead, _ body: [UInt8], _ permission: AdminAccess.Permission) async
+        -> AdminReply
+    {
         let target = AdminHandler.target(head)
         let isPost = head.method == .post
         guard isPost || head.method == .get || head.method == .head else {
@@ -96,8 +100,8 @@ struct AdminHandler: Sendable {
         if isPost, head.fields.first("origin") != nil {
             return dispatcher.refusal(403, "commands are not accepted from web pages")
         }
-        guard right >= AdminHandler.need(target, isPost: isPost) else {
-            switch right {
+        guard permission >= AdminHandler.requiredPermission(target, isPost: isPost) else {
+            switch permission {
             case .monitor:
                 return dispatcher.refusal(401, "this needs admin.password, or the token or certificate of an operator")
             case .read:
@@ -113,7 +117,7 @@ struct AdminHandler: Sendable {
         let request = AdminRequest(isPost: isPost, target: target, contentType: type, body: body)
         var reply = await dispatcher.answer(request)
         // Only this node knows who has asked, so it also redacts what other nodes answer.
-        if right == .monitor, AdminHandler.path(of: target) == "/health/cluster" {
+        if permission == .monitor, AdminHandler.path(of: target) == "/health/cluster" {
             reply.body = PublicStatus.redact(reply.body)
         }
         return reply
