@@ -103,6 +103,7 @@ extension RealProcesses {
                 for path in ["/health/cluster?a", "/nodes/n1/health/cluster"] {
                     let answer = try await cluster.admin(0).get(path)
                     #expect(!answer.text.contains("private-"))
+                    #expect(try StatusReport(json: answer.body).advice == nil)
                     #expect(try StatusReport(json: answer.body).health?.healthy == true)
                 }
             }
