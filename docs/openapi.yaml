@@ -1,6 +1,6 @@
 openapi: 3.1.0
-info: {title: Vencejo's HTTP API, version: 0.4.0, description: The API for backends. http-api.md explains it. An
-    error may also come with status 200.}
+info: {title: Vencejo's HTTP API, version: 0.4.0, description: See docs/reference/http-api.md for details. An
+    error may also be returned with status 200.}
 servers:
 - {url: 'http://localhost:8000'}
 security:
@@ -10,7 +10,7 @@ paths:
   /api/publish:
     post:
       operationId: publish
-      summary: Publishes a message to a room, at once or later.
+      summary: Publishes a message to a room, immediately or at a scheduled time.
       requestBody:
         required: true
         content:
@@ -22,8 +22,8 @@ paths:
               properties:
                 channel: {$ref: '#/components/schemas/Room'}
                 data: {description: 'The message: any JSON.'}
-                b64data: {type: string, description: 'Instead of data: bytes, in base64.'}
-                idempotency_key: {type: string, description: A repeat with the same key takes effect once., maxLength: 255}
+                b64data: {type: string, description: 'A binary payload in base64, instead of data.'}
+                idempotency_key: {type: string, description: Retries with the same key take effect once., maxLength: 255}
                 ttl_ms: {type: integer, description: Milliseconds after which the message is no longer delivered.,
                   minimum: 0}
                 tags:
@@ -36,13 +36,13 @@ paths:
                     id: {type: string}
                     epoch: {type: integer, minimum: 0}
                     seq: {type: integer, minimum: 0}
-                publish_at_ms: {type: integer, description: 'Publishes at this time, in milliseconds since 1970.',
+                publish_at_ms: {type: integer, description: 'Publishes at this time, in Unix milliseconds.',
                   minimum: 0}
                 delay_ms: {type: integer, description: Publishes after this many milliseconds., minimum: 0}
-                schedule_id: {type: string, description: 'Names a scheduled message, and replaces one with this
+                schedule_id: {type: string, description: 'Identifies a scheduled message, replacing any with the same
                     id.', maxLength: 255}
                 skip_history: {type: boolean, description: Only for best-effort rooms.}
-                delta: {type: boolean, description: Has no effect.}
+                delta: {type: boolean, description: Ignored.}
       responses:
         '200':
           description: The result.
@@ -72,8 +72,8 @@ paths:
                   items: {$ref: '#/components/schemas/Room'}
                   maxItems: 1000
                 data: {description: 'The message: any JSON.'}
-                b64data: {type: string, description: 'Instead of data: bytes, in base64.'}
-                idempotency_key: {type: string, description: A repeat with the same key takes effect once., maxLength: 255}
+                b64data: {type: string, description: 'A binary payload in base64, instead of data.'}
+                idempotency_key: {type: string, description: Retries with the same key take effect once., maxLength: 255}
                 ttl_ms: {type: integer, description: Milliseconds after which the message is no longer delivered.,
                   minimum: 0}
                 tags:
@@ -86,13 +86,13 @@ paths:
                     id: {type: string}
                     epoch: {type: integer, minimum: 0}
                     seq: {type: integer, minimum: 0}
-                publish_at_ms: {type: integer, description: 'Publishes at this time, in milliseconds since 1970.',
+                publish_at_ms: {type: integer, description: 'Publishes at this time, in Unix milliseconds.',
                   minimum: 0}
                 delay_ms: {type: integer, description: Publishes after this many milliseconds., minimum: 0}
-                schedule_id: {type: string, description: 'Names a scheduled message, and replaces one with this
+                schedule_id: {type: string, description: 'Identifies a scheduled message, replacing any with the same
                     id.', maxLength: 255}
                 skip_history: {type: boolean, description: Only for best-effort rooms.}
-                delta: {type: boolean, description: Has no effect.}
+                delta: {type: boolean, description: Ignored.}
       responses:
         '200':
           description: The result.
@@ -116,7 +116,7 @@ paths:
   /api/batch:
     post:
       operationId: batch
-      summary: Carries several of the other calls.
+      summary: Runs several calls in one request.
       requestBody:
         required: true
         content:
@@ -128,7 +128,7 @@ paths:
               properties:
                 commands:
                   type: array
-                  items: {type: object, description: 'One method''s name, with its body.'}
+                  items: {type: object, description: 'A method name with its request body.'}
                   maxItems: 1000
                 parallel: {type: boolean}
       responses:
@@ -158,7 +158,7 @@ paths:
               additionalProperties: false
               properties:
                 channel: {$ref: '#/components/schemas/Room'}
-                limit: {type: integer, description: -1 asks for a full page., minimum: -1}
+                limit: {type: integer, description: -1 selects the maximum page size., minimum: -1}
                 since: {$ref: '#/components/schemas/Position'}
                 reverse: {type: boolean}
       responses:
@@ -210,7 +210,7 @@ paths:
   /api/presence:
     post:
       operationId: presence
-      summary: Lists who is in a room.
+      summary: Lists a room's members.
       requestBody:
         required: true
         content:
@@ -243,7 +243,7 @@ paths:
   /api/presence_stats:
     post:
       operationId: presence_stats
-      summary: Counts who is in a room.
+      summary: Counts a room's members.
       requestBody:
         required: true
         content:
@@ -338,13 +338,13 @@ paths:
                   result:
                     type: object
                     properties:
-                      cancelled: {type: boolean, description: False if no such message was waiting.}
+                      cancelled: {type: boolean, description: False if no such message was pending.}
                   error: {$ref: '#/components/schemas/Error'}
         default: {$ref: '#/components/responses/Refusal'}
   /api/subscribe:
     post:
       operationId: subscribe
-      summary: Puts connections into a room.
+      summary: Subscribes connections to a room.
       requestBody:
         required: true
         content:
@@ -357,8 +357,8 @@ paths:
                 user: {type: string}
                 client: {type: string, description: The id of a connection.}
                 channel: {$ref: '#/components/schemas/Room'}
-                info: {description: What others see of the client in this room.}
-                data: {description: What the client gets with the subscription.}
+                info: {description: Client info shown to others in this room.}
+                data: {description: Data sent to the client with the subscription.}
                 recover_since: {$ref: '#/components/schemas/Position'}
       responses:
         '200':
@@ -374,7 +374,7 @@ paths:
   /api/unsubscribe:
     post:
       operationId: unsubscribe
-      summary: Takes connections out of a room.
+      summary: Unsubscribes connections from a room.
       requestBody:
         required: true
         content:
@@ -437,7 +437,7 @@ paths:
   /api/refresh:
     post:
       operationId: refresh
-      summary: Moves the end of the connections' tokens.
+      summary: Changes when the connections' tokens expire.
       requestBody:
         required: true
         content:
@@ -449,7 +449,7 @@ paths:
                 user: {type: string}
                 client: {type: string, description: The id of a connection.}
                 expired: {type: boolean}
-                expire_at: {type: integer, description: 'Seconds since 1970. 0 or missing: never.', minimum: 0}
+                expire_at: {type: integer, description: 'Unix seconds. 0 or omitted means never.', minimum: 0}
       responses:
         '200':
           description: The result.
@@ -500,7 +500,7 @@ paths:
                       unreached:
                         type: array
                         items: {type: string}
-                        description: Nodes that have not answered.
+                        description: Nodes that did not respond.
                   error: {$ref: '#/components/schemas/Error'}
         default: {$ref: '#/components/responses/Refusal'}
   /api/channels:
@@ -536,7 +536,7 @@ paths:
                       unreached:
                         type: array
                         items: {type: string}
-                        description: Nodes that have not answered.
+                        description: Nodes that did not respond.
                   error: {$ref: '#/components/schemas/Error'}
         default: {$ref: '#/components/responses/Refusal'}
   /api/info:
@@ -578,13 +578,13 @@ paths:
                       unreached:
                         type: array
                         items: {type: string}
-                        description: Nodes that have not answered.
+                        description: Nodes that did not respond.
                   error: {$ref: '#/components/schemas/Error'}
         default: {$ref: '#/components/responses/Refusal'}
   /api/report:
     post:
       operationId: report
-      summary: Says what has become of a room's messages.
+      summary: Returns a room's delivery statistics.
       requestBody:
         required: true
         content:
@@ -618,7 +618,7 @@ paths:
   /api/map_publish:
     post:
       operationId: map_publish
-      summary: Sets a key of a keyed room.
+      summary: Sets a row in a keyed room.
       requestBody:
         required: true
         content:
@@ -631,7 +631,7 @@ paths:
                 channel: {$ref: '#/components/schemas/Room'}
                 key: {type: string, minLength: 1, maxLength: 255}
                 data: {description: 'The value: any JSON.'}
-                b64data: {type: string, description: 'Instead of data: bytes, in base64.'}
+                b64data: {type: string, description: 'A binary payload in base64, instead of data.'}
                 key_mode: {type: string, enum: [if_new, if_exists]}
                 ttl_ms: {type: integer, description: Milliseconds after which the key is removed., minimum: 0}
                 tags: {type: object, additionalProperties: {type: string}}
@@ -650,7 +650,7 @@ paths:
   /api/map_remove:
     post:
       operationId: map_remove
-      summary: Removes a key of a keyed room.
+      summary: Removes a row in a keyed room.
       requestBody:
         required: true
         content:
@@ -689,7 +689,7 @@ paths:
               properties:
                 channel: {$ref: '#/components/schemas/Room'}
                 limit: {type: integer}
-                cursor: {type: string, description: From the former page's result.}
+                cursor: {type: string, description: From the previous page's result.}
                 key: {type: string}
       responses:
         '200':
@@ -705,7 +705,7 @@ paths:
                       entries: {type: array, items: {$ref: '#/components/schemas/Publication'}}
                       offset: {type: integer, minimum: 0}
                       epoch: {type: string}
-                      cursor: {type: string, description: Missing on the last page.}
+                      cursor: {type: string, description: Omitted on the last page.}
                   error: {$ref: '#/components/schemas/Error'}
         default: {$ref: '#/components/responses/Refusal'}
   /api/map_read_stream:
@@ -744,7 +744,7 @@ paths:
   /api/map_stats:
     post:
       operationId: map_stats
-      summary: Counts the keys of a keyed room.
+      summary: Counts the rows in a keyed room.
       requestBody:
         required: true
         content:
@@ -772,7 +772,7 @@ paths:
   /api/map_clear:
     post:
       operationId: map_clear
-      summary: Removes all keys of a keyed room.
+      summary: Removes all rows in a keyed room.
       requestBody:
         required: true
         content:
@@ -800,7 +800,7 @@ paths:
   /api/webhook_retry:
     post:
       operationId: webhook_retry
-      summary: Sends a webhook's dead letters again.
+      summary: Retries a webhook's dead letters.
       requestBody:
         required: true
         content:
@@ -827,7 +827,7 @@ components:
     key: {type: apiKey, in: header, name: X-API-Key}
   responses:
     Refusal:
-      description: The call has failed.
+      description: The call failed.
       content:
         application/json:
           schema:
@@ -867,11 +867,11 @@ components:
     Counted:
       type: object
       properties:
-        num_clients: {type: integer, description: How many connections were concerned., minimum: 0}
+        num_clients: {type: integer, description: The number of affected connections., minimum: 0}
         unreached:
           type: array
           items: {type: string}
-          description: Nodes that have not answered.
+          description: Nodes that did not respond.
     Client:
       type: object
       properties:
@@ -879,7 +879,7 @@ components:
         client: {type: string}
         conn_info: {description: Any JSON.}
         chan_info: {description: Any JSON.}
-        data: {description: What the member has said of itself.}
+        data: {description: Data set by the member.}
     Publication:
       type: object
       properties:
