@@ -58,7 +58,7 @@ package enum NodeWarnings {
             warning(
                 mesh,
                 "the certificate for other nodes (mesh.tls_certificate), or an authority above it (mesh.tls_ca),",
-                "renew it on all nodes; links that break after that are not made again (docs/operations/network.md)"
+                "renew it on all nodes; links that break after that are not made again (docs/operations/tls.md)"
             ),
         ].compactMap { $0 }
     }
