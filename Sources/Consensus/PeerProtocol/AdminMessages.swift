@@ -11,9 +11,9 @@ package struct AdminRequest: Equatable, Sendable {
     /// Maximum bytes of `target`. Like the other limits, far more than any request needs.
     package static let targetLimit = 2048
     package static let contentTypeLimit = 255
-    /// At the admin port, and between nodes below feature level 3.
+    /// Maximum body size at the admin port, and between nodes below feature level 3.
     package static let portBodyLimit = 4096
-    /// Nodes pass the calls of backends on, which may carry data for clients.
+    /// Larger, because nodes forward API calls from backends, which may carry data for clients.
     package static let bodyLimit = 128 << 10
 
     package init(isPost: Bool, target: String, contentType: String = "", body: [UInt8] = []) {

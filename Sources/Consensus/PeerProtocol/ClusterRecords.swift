@@ -1,12 +1,11 @@
 import Primitives
 
-/// A small table that the control group keeps for the whole cluster, for example the users of Redis clients. Every node
-/// has a copy.
+/// A small registry that the control group replicates to every node. It holds the Redis users, for example.
 package struct ClusterRecords: Equatable, Sendable {
     /// The number of changes so far.
     package private(set) var revision: UInt64 = 0
-    /// The rows, spread by their names. Each revision is handed to other threads, so the next change has to copy what
-    /// it touches: with thousands of users, one bucket instead of them all.
+    /// The rows, hashed by name. Each revision is shared with other threads, so the next change has to copy what it
+    /// touches. With thousands of users, that is one bucket instead of all rows.
     private var buckets = [[[UInt8]: [UInt8]]](repeating: [:], count: 128)
     private var byteCount = 0
     /// The change that led to this revision, if it was made here.
@@ -25,7 +24,7 @@ package struct ClusterRecords: Equatable, Sendable {
             }
         }
 
-        /// The revision of the table that the change was made for. If the table has another one, nothing is changed.
+        /// The revision that the change is based on. If the registry has another one, nothing is changed.
         package var revision: UInt64
         package var rows: [Row]
 
@@ -55,7 +54,7 @@ package struct ClusterRecords: Equatable, Sendable {
         Int(name.reduce(0) { SplitMix64.mix($0 &+ UInt64($1)) } % UInt64(buckets.count))
     }
 
-    /// Returns false if the change is made for another revision, or if there would be too much.
+    /// Returns false if the change is based on another revision, or would exceed the size limit.
     package func accepts(_ change: Change) -> Bool {
         guard change.revision == revision else { return false }
         var total = byteCount
@@ -70,7 +69,7 @@ package struct ClusterRecords: Equatable, Sendable {
 
     private static func size(_ name: [UInt8], _ value: [UInt8]) -> Int { name.count + value.count + rowOverhead }
 
-    /// Returns the table after the change, or nil if it is not accepted.
+    /// Returns the registry after the change, or nil if it is not accepted.
     package func changed(by change: Change) -> ClusterRecords? {
         guard accepts(change) else { return nil }
         var changed = self
@@ -80,7 +79,7 @@ package struct ClusterRecords: Equatable, Sendable {
         return changed
     }
 
-    /// Returns the rows that differ from those of an earlier table. The usual next revision is told without a search.
+    /// Returns the rows that differ from an earlier revision. The common case, the previous revision, needs no search.
     package func changes(since former: ClusterRecords) -> [Change.Row] {
         if let last, revision == former.revision + 1, last.revision == former.revision { return last.rows }
         let removed = former.buckets.joined().filter { self[$0.key] == nil }
@@ -93,8 +92,8 @@ package struct ClusterRecords: Equatable, Sendable {
         one.revision == other.revision && one.buckets == other.buckets
     }
 
-    /// After a recovery from the loss of a majority, some nodes may know changes that are lost. So their revisions must
-    /// not be used again.
+    /// After recovery from the loss of a quorum, some nodes may have seen changes that are now lost. Their revision
+    /// numbers must not be reused.
     package mutating func skipRevisions() { if revision > 0 { revision += 1 << 32 } }
 
     private mutating func set(_ name: [UInt8], _ value: [UInt8]?) {
@@ -105,7 +104,7 @@ package struct ClusterRecords: Equatable, Sendable {
         byteCount += ClusterRecords.size(name, value)
     }
 
-    // MARK: Bytes
+    // MARK: Encoding
 
     package func encode(into writer: inout ByteWriter) {
         writer.writeVarint(revision)

@@ -28,7 +28,7 @@ package enum ControlReply: Equatable, Sendable {
     case unavailable(String)
     /// Nothing was done, because the node is not a member of the cluster. This is committed.
     case notMember
-    /// Nothing was written, because other changes were under way or came before. Only for `write`.
+    /// Nothing was written, because another change was in flight or came first. Only for `write`.
     case outdated
 
     /// A change to one partition's replicas. Both lists begin with the preferred owner.
@@ -43,7 +43,7 @@ package enum ControlReply: Equatable, Sendable {
             self.to = to
         }
 
-        /// Nodes that need a copy of the partition.
+        /// Nodes that need a new replica of the partition.
         package var added: [NodeID] { to.filter { !from.contains($0) } }
     }
 }
@@ -51,7 +51,7 @@ package enum ControlReply: Equatable, Sendable {
 /// The work of a partition's owner within a second.
 package struct PartitionLoad: Equatable, Sendable {
     package var partition: PartitionID
-    /// Number of publishes, writing units on keys and reads of keys.
+    /// Number of publishes, write batches on keys, and reads of keys.
     package var operations: UInt64
     /// Bytes of these operations.
     package var bytes: UInt64

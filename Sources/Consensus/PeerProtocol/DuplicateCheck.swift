@@ -1,16 +1,16 @@
 import Primitives
 
-/// Refuses a second process with the identity of a node: one that began with a copy of its data directory, or with an
-/// older image of its disk. Two such processes would vote twice, or one would vote with an outdated log.
+/// Refuses a second process with the identity of a node: one that started from a clone of its data directory, or from
+/// an older image of its disk. Two such processes would vote twice, or one would vote with an outdated log.
 package struct DuplicateCheck: Sendable {
     /// What a process says about itself in the handshake of a link.
     package struct Process: Equatable, Sendable {
         package var name: String
         package var node: NodeID
-        /// The upper half is the number of the node's start, and the lower half is random. Programs of feature level 2
-        /// and below have only the number, in the lower half.
+        /// The upper half counts the node's starts, and the lower half is random. Versions up to feature level 2 send
+        /// only the count, in the lower half.
         package var incarnation: UInt64
-        /// The process takes no part yet. It is admitted when everybody has accepted it.
+        /// The process is not participating yet. It is admitted once all nodes have accepted it.
         package var isAsking: Bool
 
         package init(name: String, node: NodeID, incarnation: UInt64, isAsking: Bool = false) {
@@ -21,7 +21,7 @@ package struct DuplicateCheck: Sendable {
         }
     }
 
-    /// The beginning of the refusal of a node whose starts are counted from a lower number than before.
+    /// The prefix of the refusal for a node whose start counter has gone backwards.
     package static let wentBack = "the disk went back in time"
 
     /// The last process of each node that had a link.
@@ -35,7 +35,7 @@ package struct DuplicateCheck: Sendable {
     ///
     /// - Parameters:
     ///   - linked: the processes that have a link, each with the time of its last message.
-    ///   - aliveWithin: the silence after which a process may have ended without a word.
+    ///   - aliveWithin: the silence after which a process may have died without closing its link.
     package func objection(
         to new: Process,
         linked: some Sequence<(process: Process, heard: Instant?)>,
@@ -50,8 +50,8 @@ package struct DuplicateCheck: Sendable {
             if other.incarnation > new.incarnation {
                 return "duplicate: a newer incarnation of '\(new.name)' is connected"
             }
-            // If the older process had ended, its link would be gone. It was heard a moment ago, so the newer process
-            // must be running on a copy of its data directory, and would vote with an outdated log.
+            // If the older process had exited, its link would be gone. It sent a message a moment ago, so the newer
+            // process must be running on a clone of its data directory, and would vote with an outdated log.
             if other.incarnation < new.incarnation, let heard, now - heard < aliveWithin {
                 return "duplicate: '\(new.name)' is connected and was heard just now; was a data directory copied?"
             }

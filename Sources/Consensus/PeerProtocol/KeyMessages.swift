@@ -1,7 +1,7 @@
 import Keys
 import Primitives
 
-/// The owner's results for units of a relay.
+/// The owner's results for a relay's batches.
 package struct KeyResults: Equatable, Sendable {
     package var partition: PartitionID
     package var relay: RelayID
@@ -24,7 +24,7 @@ package struct KeyResults: Equatable, Sendable {
     }
 }
 
-/// A read-only unit for the owner of a key partition.
+/// A read-only batch for the owner of a key partition.
 package struct KeyRead: Equatable, Sendable {
     package var partition: PartitionID
     /// Repeated in the reply. Unique per sender and partition, even if the sender restarts.
@@ -87,7 +87,7 @@ package struct KeyServed: Equatable, Sendable {
 package struct KeysChanged: Equatable, Sendable {
     package var partition: PartitionID
     package var changes: KeyChanges
-    /// The unit that made all the changes, if it was alone in its entry.
+    /// The batch that made all the changes, if it was alone in its entry.
     package var author: Author?
 
     package struct Author: Equatable, Sendable {

@@ -1,7 +1,7 @@
 import Primitives
 
-/// A message that each node sends once a second, with its time and whether its disk has room. Understood since feature
-/// level 2.
+/// A message that each node sends once a second, with its time and whether its disk has free space. Understood since
+/// feature level 2.
 ///
 /// `sent` and `echo` are readings of monotonic clocks. Only the node that made a reading can compare it with others.
 package struct NodePulse: Equatable, Sendable {
@@ -12,7 +12,7 @@ package struct NodePulse: Equatable, Sendable {
     /// Zero if there was none.
     package var echo: Instant
     package var held: Interval
-    /// Whether the sender's disk has room for guaranteed messages.
+    /// Whether the sender's disk has space for guaranteed messages.
     package var hasRoom: Bool
     /// Whether the sender's memory is almost full. False below feature level 3.
     package var isShortOfMemory: Bool

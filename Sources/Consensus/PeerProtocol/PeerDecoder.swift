@@ -355,7 +355,7 @@ struct PeerDecoder {
 
     mutating func partition() throws(DecodeError) -> PartitionID {
         let number = try uint32("partition")
-        // The number of its Raft group is higher by one.
+        // A partition's Raft group has the next higher number, which must not overflow.
         guard number < .max else { throw .unknown(field: "partition", value: UInt64(number)) }
         return PartitionID(rawValue: number)
     }

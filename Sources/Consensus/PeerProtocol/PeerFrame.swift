@@ -11,7 +11,7 @@ package enum PeerFrame {
     package static let prefixBytes = 4
     /// Default size limit of a frame, including the length field.
     package static let defaultLimit = 32 << 20
-    /// Maximum bytes of the replies to one unit of key commands, so that they fit into a frame.
+    /// Maximum bytes of the replies to one batch of key commands, so that they fit into a frame.
     package static let repliesLimit = defaultLimit - (1 << 20)
 
     /// Returns the size of the frame at `start`, including the length field, or nil if the length field is incomplete.

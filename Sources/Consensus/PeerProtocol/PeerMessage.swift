@@ -30,16 +30,16 @@ package enum PeerMessage: Equatable, Sendable {
 
     /// The partitions that the sender owns, and the terms of these ownerships.
     case owners([Ownership])
-    /// How many copies groups lack that the sender leads: of all these groups on a new link, and later of those for
-    /// which the number changes. Only sent if the cluster's feature level is 3 or higher.
+    /// The number of missing replicas in the groups that the sender leads. A new link gets all of these groups, and
+    /// later only those whose number changes. Only sent if the cluster's feature level is 3 or higher.
     case copies([MissingReplicas])
     /// Whether the sender's replica has a backlog of committed entries to apply. Since feature level 4.
     case replaying(GroupID, isOn: Bool)
     /// From the leader of an idle group: asks for a digest of the replica at this index, with the log from `from` on.
-    /// Only sent if the cluster's feature level is 3 or higher, as the two messages that follow.
+    /// Only sent if the cluster's feature level is 3 or higher, like the two messages that follow.
     case digestRequest(GroupID, at: LogIndex, from: LogIndex)
-    /// For the leader that has asked, or has put a mark into the log. Its index is 0 if the replica is not at the index
-    /// that the leader has asked for.
+    /// The reply to a leader's `digestRequest` or barrier entry. Its index is 0 if the replica is not at the requested
+    /// index.
     case digest(ReplicaDigest)
     /// From the leader: the digest of the receiver's replica at this index differs from those of a majority.
     case outvoted(GroupID, at: LogIndex)
@@ -52,8 +52,8 @@ package enum PeerMessage: Equatable, Sendable {
     /// The load of each partition that the sender owns, for the leader of the control group. Sent every second.
     case loads([PartitionLoad])
 
-    /// What the sender's file says about the settings that the cluster agrees on, for the leader of the control group.
-    /// Since feature level 3.
+    /// The shared settings in the sender's configuration file, for the leader of the control group. Since feature level
+    /// 3.
     case settings(SharedSettings)
 
     /// Part of a snapshot transfer from the leader to a follower.
@@ -64,8 +64,8 @@ package enum PeerMessage: Equatable, Sendable {
     case snapshotRequest(GroupID)
     /// The sender has a replica that is not in the placement table, and asks whether it is still needed.
     case retireRequest(GroupID)
-    /// The replica is no longer needed. The sender is the group's leader in `term`, and knows the placement table with
-    /// this epoch.
+    /// The replica is no longer needed. The sender is the group's leader in `term`, and knows this version of the
+    /// placement table.
     case retire(GroupID, epoch: UInt64, term: Term)
 
     /// For the leader of the control group, which answers with `controlReply`.
@@ -79,7 +79,7 @@ package enum PeerMessage: Equatable, Sendable {
     /// Since feature level 4, and only from nodes that have cluster-wide quotas.
     case quotaUsage(QuotaUsage)
 
-    /// The owner's results for units of a key partition, which are sent as `publish`.
+    /// The owner's results for batches of a key partition, which are sent as `publish`.
     case keyResults(KeyResults)
     case keyRead(KeyRead)
     case keyReadReply(KeyReadReply)
@@ -119,10 +119,10 @@ package enum PeerMessage: Equatable, Sendable {
     }
 }
 
-/// How many up-to-date copies a group lacks, as its leader counts them.
+/// How many up-to-date replicas a group lacks, as its leader counts them.
 package struct MissingReplicas: Equatable, Sendable {
     package var group: GroupID
-    /// The leader's term. A later leader knows better.
+    /// The leader's term. A count from a later term takes precedence.
     package var term: Term
     package var count: Int
 
@@ -142,7 +142,7 @@ package struct PublishStream: Equatable, Sendable {
     package var attempt: UInt32
     package var first: UInt64
     package var acknowledgedBelow: UInt64
-    /// Encoded `PublishCommand`s, or `KeyBatch`s for a key partition.
+    /// Encoded `PublishCommand`s, or `KeyBatch` values for a key partition.
     package var commands: [ArraySlice<UInt8>]
 
     package init(
@@ -255,7 +255,7 @@ package struct FetchReply: Equatable, Sendable {
         case notOwner(NodeID?)
         /// Too many reads are in progress, or the log could not be read. Try again.
         case busy
-        /// The room has no place for the consumer's cursor. Since feature level 3.
+        /// The room has reached its limit of cursors. Since feature level 3.
         case tooManyCursors
     }
 
@@ -272,7 +272,7 @@ package struct FetchReply: Equatable, Sendable {
     package var mayBeOvertaken = false
     /// The room has begun a new epoch since the cursor last moved.
     package var isCursorOfFormerEpoch = false
-    /// Of the requested cursor. Since feature level 4, like `lineage`.
+    /// The failed attempts stored with the requested cursor. Since feature level 4, like `lineage`.
     package var failures = FailedAttempts.zero
     package var lineage = EpochLineage()
 

@@ -1,36 +1,36 @@
 import Primitives
 import Rooms
 
-/// What the owner of a partition and a relay say to each other about who is in its rooms.
+/// Presence messages between the owner of a partition and a relay.
 ///
-/// The owner *calls* each node. A call is one stream of numbered batches in each direction, and both begin with
-/// everything that the other side has to know. Whatever goes wrong, a new call repairs it.
+/// The owner opens a *call* to each node: one stream of numbered batches in each direction. Both streams start with the
+/// full state that the other side needs, so a new call recovers from any failure.
 package enum PresenceMessage: Equatable, Sendable {
     case toOwner(ToOwner)
     case toRelay(ToRelay)
 
     package enum ToOwner: Equatable, Sendable {
-        /// The relay wants to be called.
+        /// The relay requests a new call.
         case hello
         case reports(call: UInt64, number: UInt64, [PresenceReport])
-        /// The relay has the news with this number.
+        /// The relay acknowledges the batch with this number.
         case noted(call: UInt64, number: UInt64)
     }
 
     package enum ToRelay: Equatable, Sendable {
-        /// Begins a call, and ends the former one.
+        /// Starts a call, which replaces the previous one.
         case call(UInt64)
         case news(call: UInt64, number: UInt64, [PresenceNews])
-        /// The owner has the reports with this number.
+        /// The owner acknowledges the batch with this number.
         case noted(call: UInt64, number: UInt64)
     }
 }
 
-/// What a relay tells the owner.
+/// An update from a relay to the owner.
 package enum PresenceReport: Equatable, Sendable {
     case joined(RoomName, PresenceMember)
     case left(RoomName, id: UInt64)
-    /// The node has named all its members in this call. Those that it has named in former calls only are gone.
+    /// The node has now reported all its members in this call. Any that it reported only in earlier calls are gone.
     case whole
     /// The node wants the list of the room's members, and then its changes.
     case watch(RoomName)
@@ -38,7 +38,7 @@ package enum PresenceReport: Equatable, Sendable {
     case question(token: UInt64, PresenceQuery)
 }
 
-/// What the owner tells a relay.
+/// An update from the owner to a relay.
 package enum PresenceNews: Equatable, Sendable {
     /// A part of the list of a room's members. The parts follow each other directly.
     case list(RoomName, [PresenceMember], isFirst: Bool, isLast: Bool)
@@ -184,7 +184,7 @@ extension PeerDecoder {
         }
     }
 
-    /// Names and members are kept for long, so they are copied: a slice would keep its whole frame in memory.
+    /// Names and members are long-lived, so they are copied: a slice would keep its whole frame in memory.
     private mutating func ownRoomName() throws(DecodeError) -> RoomName {
         RoomName(try reader.readBytes(limit: PeerLimits.roomName, "room name"))
     }

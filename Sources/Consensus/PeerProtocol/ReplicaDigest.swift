@@ -29,9 +29,9 @@ package struct ReplicaDigest: Equatable, Sendable {
     }
 }
 
-/// Checksums of a log in blocks, because replicas may have dropped different beginnings. Example: one replica has the
-/// entries from 500 on, and another one those from 1500 on. With blocks of 1024 entries, the second one begins with
-/// entry 2048, and both can be compared from there on.
+/// Checksums of a log in blocks, because replicas may have compacted their logs to different points. Example: one
+/// replica has the entries from 500 on, and another one those from 1500 on. With blocks of 1024 entries, the second one
+/// begins with entry 2048, and both can be compared from there on.
 package struct LogDigest: Equatable, Sendable {
     package static let blockEntries: LogIndex = 1024
 
@@ -51,7 +51,7 @@ package struct LogDigest: Equatable, Sendable {
         checksums[block] = CRC32C.checksum(entry.data, seed: CRC32C.checksum(head, seed: checksums[block]))
     }
 
-    /// The first entry to digest of a log that begins with `first`, if the comparison begins with `from`.
+    /// The first entry to include in the digest of a log that starts at `first`, if the comparison starts at `from`.
     package static func start(from: LogIndex, of first: LogIndex) -> LogIndex {
         first <= from ? from : (first + blockEntries - 1) / blockEntries * blockEntries
     }

@@ -6,14 +6,14 @@ import Rooms
 /// misplace what others rely on. This is either what one node's file says, or what the cluster has agreed on.
 package struct SharedSettings: Equatable, Sendable {
     package var namespaces: NamespaceTable
-    /// Copies of each partition.
+    /// Replicas of each partition.
     package var replicationFactor: Int
     package var keyMemory: MemoryLimit
     package var keyCategories: KeyCategories
     /// The owner of keys answers writes before a majority has them (`keys.ack`).
     package var answersKeysEarly: Bool
-    /// Settings that nodes take from their own files, and that ought to be equal all the same: a digest of the value by
-    /// name. They are only compared.
+    /// Digests, by name, of settings that each node takes from its own file but that should still be equal. They are
+    /// only compared.
     package var digests: [String: UInt64]
 
     package static let digestsMax = 256
@@ -38,7 +38,7 @@ package struct SharedSettings: Equatable, Sendable {
 
     /// Returns these settings with every change that more than half of all `members` want.
     ///
-    /// - Parameter words: what the members' files say, as far as it is known.
+    /// - Parameter proposals: the settings in the members' files, as far as they are known.
     package func changed(by words: [SharedSettings], members: Int) -> SharedSettings {
         var agreed = self
         func vote<Value: Equatable>(_ setting: WritableKeyPath<SharedSettings, Value>) {
@@ -59,7 +59,7 @@ package struct SharedSettings: Equatable, Sendable {
         return agreed
     }
 
-    /// Returns the value in more than half of `members` words. Takes linear time (Boyer and Moore's majority vote).
+    /// Returns the value that more than half of all `members` propose. Takes linear time (Boyer-Moore majority vote).
     private static func majority<Value: Equatable>(
         of words: [SharedSettings],
         _ members: Int,
@@ -76,10 +76,9 @@ package struct SharedSettings: Equatable, Sendable {
         return candidate
     }
 
-    // MARK: Bytes
+    // MARK: Encoding
 
-    /// A setting in the encoded form, which names each of them, so that later feature levels can add some. Numbers are
-    /// never reused.
+    /// The tag of an encoded setting. Tags let later feature levels add settings. Numbers are never reused.
     private enum Row: UInt8, CaseIterable {
         case namespaces = 1
         case replicationFactor = 2
@@ -132,7 +131,7 @@ package struct SharedSettings: Equatable, Sendable {
 
 /// The shared settings that the cluster has agreed on.
 package struct AgreedSettings: Equatable, Sendable {
-    /// Increased by every agreement, so that a node that replays its log does not go back to a former one.
+    /// Increased by every agreement, so that a node that replays its log does not go back to an earlier one.
     package var revision: UInt64
     package var settings: SharedSettings
 

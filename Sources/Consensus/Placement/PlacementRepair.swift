@@ -3,16 +3,16 @@ import Primitives
 extension PlacementTable {
     /// Makes a placement table for the given nodes that moves as few replicas as possible.
     ///
-    /// - A replica on a remaining node stays, unless the node has more than its share, or its zone has a second copy
+    /// - A replica on a remaining node stays, unless the node has more than its share, or its zone has a second replica
     ///   that another zone could take.
-    /// - If there are at least as many zones as copies, all copies of a partition are in different zones. Otherwise,
-    ///   they are distributed over the zones as evenly as possible. With zones of unequal size, this takes precedence
-    ///   over an even load.
+    /// - If there are at least as many zones as replicas, all replicas of a partition are in different zones.
+    ///   Otherwise, they are distributed over the zones as evenly as possible. With zones of unequal size, this takes
+    ///   precedence over an even load.
     /// - Each node's load differs from its share (by weight) by less than one replica if the zones allow it, so that no
     ///   node of equal weight exceeds ceil(mean). The same applies to preferred owners.
     /// - The result is deterministic and does not depend on the order of `nodes`.
     ///
-    /// If `previous` is nil, the result is the first table, with epoch 1. Otherwise it has the next epoch, or is
+    /// If `previous` is nil, the result is the first table, with version 1. Otherwise it has the next version, or is
     /// `previous` itself if nothing changes. With fewer nodes than `replicationFactor`, every node keeps every
     /// partition.
     package static func repair(
@@ -58,7 +58,7 @@ struct PlacementRepair {
     private let copies: Int
     /// The zone of each node.
     private let zones: [Int]
-    /// By zone: the maximum number of copies of one partition.
+    /// By zone: the maximum number of replicas of one partition.
     private let zoneLimits: [Int]
     /// The number of replicas that each node should have, in units of 1/`unit`.
     private let shares: [Int]
@@ -142,7 +142,7 @@ struct PlacementRepair {
         }
     }
 
-    /// Adds copies until every partition has enough. Each one goes to the node with the highest score: first among
+    /// Adds replicas until every partition has enough. Each one goes to the node with the highest score: first among
     /// nodes that stay within their share, then among nodes that are still below it, then among all.
     mutating func fill() {
         for partition in lists.indices {
@@ -162,7 +162,7 @@ struct PlacementRepair {
                 }
                 guard let best else {
                     // The sum of all limits is at least `copies`, so some zone is below its limit.
-                    preconditionFailure("zone limits leave no place for partition \(partition)")
+                    preconditionFailure("zone limits leave no node for partition \(partition)")
                 }
                 place(partition, on: best.node)
             }
@@ -375,7 +375,7 @@ struct PlacementRepair {
                     path.append(hop)
                     node = hop.source
                 }
-                // Two moves of the same partition may only be allowed separately.
+                // Two moves of the same partition may each be allowed, but not both together.
                 let partitions = path.map(\.partition).sorted()
                 let repeats = zip(partitions, partitions.dropFirst()).contains { $0 == $1 }
                 return repeats ? nil : path

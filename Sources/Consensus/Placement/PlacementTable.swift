@@ -1,6 +1,6 @@
 import Primitives
 
-/// The nodes that keep each partition. The control group agrees on this table, and each version has an epoch.
+/// The nodes that hold the replicas of each partition. The control group agrees on each version of this table.
 ///
 /// The first node is the preferred owner. If it fails, the others are tried in order.
 package struct PlacementTable: Equatable, Sendable {
@@ -9,7 +9,7 @@ package struct PlacementTable: Equatable, Sendable {
     /// Partitions of rooms and keys together.
     package static let maxPartitions = 2 * 16384
 
-    /// The version number of the table. It begins with 1 and increases with every change.
+    /// Starts at 1 and increases with every change.
     package let epoch: UInt64
     /// By partition: 1...7 different nodes.
     package let replicas: [[NodeID]]
@@ -110,7 +110,7 @@ package struct PlacementBalance: Equatable, Sendable {
 }
 
 extension ByteWriter {
-    /// Format: epoch, nodes in ascending order, then each partition's replicas as indices into the nodes.
+    /// Format: version, nodes in ascending order, then each partition's replicas as indices into the nodes.
     package mutating func write(_ table: PlacementTable) {
         let nodes = table.nodes
         writeVarint(table.epoch)

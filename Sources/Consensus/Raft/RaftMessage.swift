@@ -23,7 +23,7 @@ package struct RaftMessage: Equatable, Sendable {
         /// AppendEntries.
         case append(AppendRequest)
         case appendReply(AppendReply)
-        /// A sign of life of the leader. `commit` never exceeds the last index that the leader knows to be on the
+        /// Shows that the leader is alive. `commit` never exceeds the last index that the leader knows to be on the
         /// follower. `context` is the newest pending ReadIndex round of this term, or 0, and is repeated in the reply.
         case heartbeat(commit: LogIndex, context: UInt64)
         /// Also the reply to any message of a leader with an older term. The newer term makes that leader step down.

@@ -7,7 +7,7 @@ package struct RaftSettings: Equatable, Sendable {
         case nothing
         /// A new commit index travels with the next entry, instead of in a message of its own that needs a reply.
         case commits
-        /// Moreover, only a quorum gets each entry at once, and the other followers get several together. Followers
+        /// In addition, only a quorum gets each entry immediately, and the other followers get batches. Followers
         /// apply small entries in batches, so that their acknowledgements do not wait for that.
         case entries
     }

@@ -55,9 +55,9 @@ package struct LogRead: Equatable, Sendable {
 ///
 /// The shell must do the following, in this order:
 /// 1. Queue `hardState` and `entries` as one write, after all earlier writes of the group.
-/// 2. Send `messages` at once.
+/// 2. Send `messages` immediately.
 /// 3. When the write is durable, send `messagesAfterAppend` and call `onAppended`.
-/// 4. Replace the state machine by `snapshot`, apply `committed`, and call `onApplied`.
+/// 4. Replace the state machine with `snapshot`, apply `committed`, and call `onApplied`.
 package struct Ready: Equatable, Sendable {
     /// Set if role, leader or term has changed.
     package var softState: SoftState?
@@ -71,7 +71,7 @@ package struct Ready: Equatable, Sendable {
     package var mustSync: Bool
     /// Entries to append to stable storage. They replace everything from `entries[0].index` on.
     package var entries: [Entry]
-    /// Messages to send at once. They include the appends of a leader, which writes in parallel with its followers
+    /// Messages to send immediately. They include the appends of a leader, which writes in parallel with its followers
     /// (Raft thesis, 10.2.1).
     package var messages: [RaftMessage]
     /// Messages to send only when this Ready and all earlier ones are durable (`mustSync` tells whether that needs a
@@ -81,8 +81,8 @@ package struct Ready: Equatable, Sendable {
     /// for this one.
     package var committed: [Entry]
     package var readStates: [ReadState]
-    /// Replace the state machine by this snapshot, which the shell has already stored (see `restoreSnapshot`), and then
-    /// call `onApplied(snapshot.index)`.
+    /// Replace the state machine with this snapshot, which the shell has already stored (see `restoreSnapshot`), and
+    /// then call `onApplied(snapshot.index)`.
     package var snapshot: SnapshotDescriptor?
     package var logReads: [LogRead]
     /// Followers that need entries before the retained log. Stream a snapshot to each, and then call `onSnapshotSent`.

@@ -9,8 +9,8 @@ package struct GossipAddress: Hashable, Comparable, Sendable, CustomStringConver
     /// The length of the longest literal IPv6 address, which ends with an IPv4 address.
     package static let maxHostBytes = 45
 
-    /// Returns nil unless `host` consists of hexadecimal digits, colons and dots. Names, scoped addresses, empty texts
-    /// and port 0 are invalid.
+    /// Returns nil unless `host` consists of hexadecimal digits, colons and dots. Names, scoped addresses, empty
+    /// strings and port 0 are invalid.
     package init?(host: String, port: UInt16) {
         let utf8 = host.utf8
         guard port != 0, !utf8.isEmpty, utf8.count <= GossipAddress.maxHostBytes else { return nil }
@@ -36,7 +36,7 @@ package struct GossipAddress: Hashable, Comparable, Sendable, CustomStringConver
 
 /// The data that members gossip about themselves. `connections`, `load` and `placementEpoch` are hints: they are sent
 /// with a member's own pings and acks, and their changes are not gossiped. In a cluster of n nodes, they arrive every n
-/// / 4 s on average. Changes of all other fields are gossiped at once.
+/// / 4 s on average. Changes of all other fields are gossiped immediately.
 package struct MemberMetadata: Equatable, Sendable {
     package let node: NodeID
     /// Operators must give each node of a cluster a different name. Two live nodes with the same name are a conflict.
@@ -53,7 +53,7 @@ package struct MemberMetadata: Equatable, Sendable {
     package let zone: String
     /// Relative share of the partitions, 1...100.
     package let weight: UInt8
-    /// The program's version, for information only.
+    /// The binary's version, for information only.
     package let version: String
     /// The newest feature level that the node supports.
     package let featureLevel: UInt16
@@ -61,7 +61,7 @@ package struct MemberMetadata: Equatable, Sendable {
     package var connections: UInt32
     /// The load of the node in percent.
     package var load: UInt8 { didSet { load = min(load, 100) } }
-    /// The epoch of the newest placement table that the node knows.
+    /// The version of the newest placement table that the node knows.
     package var placementEpoch: UInt64
     /// The node hands over its leaderships and clients, and accepts no new ones.
     package var isDraining: Bool

@@ -41,7 +41,7 @@ extension SWIMNode {
         for target in targets where !queue.isEmpty { send([], to: records[target].member.address) }
     }
 
-    /// Completes the departure when there is no one left to tell, enough members were told, or the time is over.
+    /// Completes the departure once no member is left to notify, enough have been notified, or the timeout has expired.
     mutating func finishLeaving(_ now: Instant) {
         guard isLeaving, !isLeft else { return }
         if isAlone || !queue.contains(id) || now >= leaveBy { isLeft = true }

@@ -107,7 +107,7 @@ extension SWIMNode {
         if probe?.target == node { probe = nil }
     }
 
-    // MARK: - Accused
+    // MARK: - Accusations
 
     /// `firstMissed` is the start of the failed probe, or the current time if another member's probe has failed.
     mutating func onSuspect(_ accusation: Accusation, firstMissed: Instant, _ now: Instant) {
@@ -189,7 +189,7 @@ extension SWIMNode {
     }
 
     mutating func raiseIncarnation(above incarnation: UInt64) {
-        // Only a malicious node with the key can cause this limit. Other nodes reject higher incarnations.
+        // Only a malicious node with the key can reach this limit. Other nodes reject higher incarnations.
         change(myIndex, to: .alive, incarnation: min(incarnation &+ 1, maxIncarnation), me.since)
         queue.queue(.alive(AliveClaim(me)), about: id)
     }

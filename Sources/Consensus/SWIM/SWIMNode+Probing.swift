@@ -31,7 +31,7 @@ struct Relay: Equatable, Sendable {
 }
 
 extension SWIMNode {
-    // MARK: - The own probe
+    // MARK: - This node's probe
 
     mutating func advanceProbe(_ now: Instant) {
         if let probe {

@@ -67,7 +67,7 @@ package struct SWIMNode: Sendable {
     var records: [Record]
     /// The number of alive and suspect members, including this node.
     var liveCount = 1
-    /// The sum of all members' marks.
+    /// The sum of all members' state hashes.
     var digest: UInt64
     var random: Xoshiro256
     var queue: BroadcastQueue
@@ -125,7 +125,7 @@ package struct SWIMNode: Sendable {
         queue.queue(.alive(AliveClaim(me)), about: id)
     }
 
-    // MARK: - What is known
+    // MARK: - Queries
 
     /// All members, sorted by id, including this node. Members that are down or have left are included until they are
     /// forgotten.
@@ -156,7 +156,7 @@ package struct SWIMNode: Sendable {
 
     // MARK: - Commands
 
-    /// Exchanges the state with all `addresses`. Repeats this with increasing pauses until another member is known.
+    /// Exchanges the state with all `addresses`. Repeats this with backoff until another member is known.
     /// After that, keeps trying addresses that have not answered, at longer intervals.
     package mutating func join(_ addresses: [GossipAddress], now: Instant) {
         noticePause(now)
@@ -172,7 +172,7 @@ package struct SWIMNode: Sendable {
         joinIfAlone(now)
     }
 
-    /// Announces that this node leaves. The shell must continue to run it until `isLeft` is true.
+    /// Announces that this node is leaving. The shell must continue to run it until `isLeft` is true.
     package mutating func leave(now: Instant) {
         noticePause(now)
         guard !isLeaving else { return }

@@ -71,10 +71,16 @@ package struct SWIMSettings: Equatable, Sendable {
 
     func check() {
         precondition(pingTimeout > .zero && probeInterval > pingTimeout, "probeInterval must exceed pingTimeout")
-        precondition(gossipInterval > .zero && pushPullInterval > .zero && reconnectInterval > .zero, "a zero interval")
-        precondition(joinBackoff > .zero && repairInterval > .zero, "a zero interval")
-        precondition(suspicionMultiplier > 0 && suspicionMaxFactor > 0 && retransmitMultiplier > 0, "a zero multiplier")
-        precondition(maxHealthMultiplier > 0 && indirectProbes >= 0 && gossipNodes > 0, "a zero multiplier")
+        precondition(
+            gossipInterval > .zero && pushPullInterval > .zero && reconnectInterval > .zero,
+            "intervals must be positive"
+        )
+        precondition(joinBackoff > .zero && repairInterval > .zero, "intervals must be positive")
+        precondition(
+            suspicionMultiplier > 0 && suspicionMaxFactor > 0 && retransmitMultiplier > 0,
+            "multipliers must be positive"
+        )
+        precondition(maxHealthMultiplier > 0 && indirectProbes >= 0 && gossipNodes > 0, "multipliers must be positive")
         precondition(maxPacketBytes >= 1024, "a packet must hold the longest message")
         precondition(
             maxMembers > 0 && maxDeadMembers >= 0 && maxSeeds > 0 && maxRelays > 0 && maxConflicts > 0,

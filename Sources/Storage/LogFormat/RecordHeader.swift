@@ -51,7 +51,7 @@ package struct RecordHeader: Equatable, Sendable {
 
     package enum Outcome: Equatable {
         case valid(RecordHeader)
-        /// This is no record but zeros, other data, or a header with a wrong checksum.
+        /// Not a record: zeros, other data, or a header with a wrong checksum.
         case invalid
         /// The checksum is correct, but this build does not know the type or the flags.
         case unsupported(UInt64)

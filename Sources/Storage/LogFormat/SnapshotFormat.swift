@@ -13,8 +13,8 @@ package enum SnapshotFormat {
     static let version: UInt32 = 1
     static let packedFlag: UInt32 = 1
 
-    /// Encodes a snapshot file piece by piece, because all keys of a partition may be gigabytes. The chunks come first:
-    /// the file's beginning is only known after them, and takes its first `startSize` bytes.
+    /// Encodes a snapshot file piece by piece, because all keys of a partition may be gigabytes. The chunks are
+    /// produced first, because the header depends on them. It occupies the file's first `startSize` bytes.
     package struct Encoder {
         private let group: GroupID
         private let incarnation: UInt64
@@ -47,7 +47,7 @@ package enum SnapshotFormat {
             return plain.count == LogLimits.snapshotChunk ? endChunk() : nil
         }
 
-        /// Ends the file. Returns its last chunk, which may be empty, and its beginning.
+        /// Completes the file. Returns its last chunk, which may be empty, and its first `startSize` bytes.
         package mutating func finish() -> (end: [UInt8], start: [UInt8]) {
             let end = plain.isEmpty ? [] : endChunk()
             var start = [UInt8](repeating: 0, count: headSize)

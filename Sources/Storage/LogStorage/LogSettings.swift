@@ -18,7 +18,7 @@ package struct LogSettings: Sendable {
     /// in memory until they are flushed, and without this limit, well compressed entries would take much more memory
     /// than disk.
     package var walPlainFactor = 2
-    /// It is full at this many uncompressed bytes at the latest, for nodes with little memory.
+    /// An absolute limit for the uncompressed bytes of a write-ahead file, for nodes with little memory.
     package var walPlainBytes = Int.max
     /// Sealed write-ahead files that may wait for the flush. Above that, appends wait.
     package var sealedFileLimit = 4

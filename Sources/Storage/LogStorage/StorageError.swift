@@ -47,7 +47,7 @@ package enum StorageError: Error, Equatable, Sendable, CustomStringConvertible {
         case .notContiguous(let group, let first, let last, let given):
             "group \(group): entry \(given) does not continue the log \(first)...\(last)"
         case .tooLarge(let field, let size, let limit): "\(field) of \(size) bytes, limit \(limit)"
-        case .unsupported(let file, let value): "\(file) is of a later version (0x\(String(value, radix: 16)))"
+        case .unsupported(let file, let value): "\(file) has a later format version (0x\(String(value, radix: 16)))"
         case .unknownGroup(let group): "no log of group \(group)"
         case .invalidName(let name): "invalid name \"\(name)\""
         case .stopped: "the log writer has stopped"

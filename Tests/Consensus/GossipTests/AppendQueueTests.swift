@@ -4,7 +4,7 @@ import Testing
 @testable import Node
 
 @Suite struct AppendQueueTests {
-    /// A log that takes entries as a real one does: what it has from the first of them on is replaced.
+    /// Like a real log, an append replaces everything from its first entry on.
     private struct Log {
         var entries: [Int] = []
 
@@ -14,14 +14,14 @@ import Testing
         }
     }
 
-    @Test("an append that failed is repeated with all that followed it, and nothing is confirmed before its turn")
+    @Test("a failed append is retried with all later ones, and confirmations stay in order")
     func order() {
         var queue = AppendQueue<ClosedRange<Int>>()
         var log = Log()
         let ranges = [1...3, 4...6, 7...9]
         var isTaken = ranges.indices.map { queue.add(UInt64($0 + 1), ranges[$0], at: .zero) }
         #expect(isTaken == [true, true, true])
-        // The sync behind the first found the disk full; the others went through.
+        // The sync after the first append found the disk full. The others succeeded.
         for range in ranges { log.append(range) }
         queue.failed(1)
         var confirmed = [queue.succeeded(2), queue.succeeded(3)]
@@ -39,7 +39,7 @@ import Testing
         #expect(!queue.isBlocked && queue.count == 0 && queue.oldest == nil)
     }
 
-    @Test("what comes while a full disk is tried again has its turn after that")
+    @Test("appends that arrive during a retry on a full disk are queued after it")
     func late() {
         var queue = AppendQueue<Int>()
         for ticket in UInt64(1)...2 { _ = queue.add(ticket, 0, at: .zero) }

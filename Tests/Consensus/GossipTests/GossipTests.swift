@@ -10,7 +10,7 @@ import Testing
 @testable import Node
 
 @Suite(.ownThread) struct GossipTests {
-    @Test("five nodes that know one seed list five; news of each reach all; a goodbye is no failure")
+    @Test("five nodes join through one seed, updates reach all of them, and leaving is not a failure")
     func fiveNodes() async throws {
         try await withGossip(["a", "b", "c", "d", "e"]) { nodes in
             let draining = try metadata("b", isDraining: true)
@@ -27,12 +27,12 @@ import Testing
                 #expect(node.events.contains("left e"))
                 #expect(!node.events.contains { $0.hasPrefix("suspected") || $0.hasPrefix("down") })
             }
-            // Of what was sealed, all was opened.
+            // Every packet could be decrypted.
             for node in nodes { #expect(try await node.statistics().refused == 0) }
         }
     }
 
-    @Test("a node that is killed is down for all, and joins again in its next life")
+    @Test("all nodes mark a killed node down, and it rejoins after a restart")
     func killed() async throws {
         try await withGossip(["a", "b", "c"], swim: .quick) { nodes in
             let started = MonotonicClock.now()
@@ -42,12 +42,12 @@ import Testing
                 #expect(node.events.contains("suspected c"))
                 #expect(try await node.live() == ["a", "b"])
             }
-            #expect(MonotonicClock.now() - started >= .milliseconds(900), "down_after is the least")
+            #expect(MonotonicClock.now() - started >= .milliseconds(900), "down_after is the minimum")
             let again = try TestGossip("c", port: nodes[2].port, incarnation: 2, swim: .quick)
             try await again.start(seeds: ["127.0.0.1:\(nodes[1].port)"])
             #expect(try await agree([nodes[0], nodes[1], again], on: ["a", "b", "c"]))
             for node in nodes[..<2] {
-                // The last word on it, after its death.
+                // The last event about the killed node.
                 let last = node.events.last { $0.hasSuffix(" c") }
                 #expect(last == "joined c" || last == "recovered c" || last == "updated c")
             }
@@ -55,16 +55,16 @@ import Testing
         }
     }
 
-    @Test("a seed may be a name, all of whose addresses are asked, and nodes that start before it find it")
+    @Test("all addresses of a seed's host name are tried, and nodes that start before the seed find it")
     func names() async throws {
         let ports = freePorts(2)
         let a = try TestGossip("a", port: ports[0])
         let b = try TestGossip("b", port: ports[1])
-        // localhost is ::1 too in most places, where nobody listens; nowhere.invalid is not at all (RFC 6761).
+        // localhost usually also resolves to ::1, where nothing listens. nowhere.invalid never resolves (RFC 6761).
         let seeds = ["nowhere.invalid:1", "localhost:\(ports[0])"]
         try await b.start(seeds: seeds)
         let dialled = await eventually { (try? await b.statistics().streamsFailed) ?? 0 > 0 }
-        #expect(dialled, "b asked before a was there")
+        #expect(dialled, "b tried to join before a had started")
         try await a.start(seeds: seeds)
         #expect(try await agree([a, b], on: ["a", "b"]))
         await #expect(throws: GossipError.address("a:b")) { try await a.onLoop { try $0.join(seeds: ["a:b"]) } }
@@ -72,7 +72,7 @@ import Testing
         try await b.stop()
     }
 
-    @Test("seeds that are unknown, or where no node answers, are named")
+    @Test("seeds that do not resolve or do not answer are logged")
     func silentSeeds() async throws {
         let ports = freePorts(3)
         var settings = GossipSettings()
@@ -82,7 +82,7 @@ import Testing
         let b = try TestGossip("b", port: ports[1], settings: settings)
         let seeds = ["nowhere.invalid:1", "127.0.0.1:\(ports[0])", "127.0.0.1:\(ports[1])", "127.0.0.1:\(ports[2])"]
         try await a.start(seeds: seeds)
-        let (unknown, silent) = ("nowhere.invalid:1: the name is unknown", seeds[1...].map { "\($0): no answer" })
+        let (unknown, silent) = ("nowhere.invalid:1: unknown host", seeds[1...].map { "\($0): no answer" })
         #expect(await eventually { (try? await a.onLoop { $0.silentSeeds }) == [unknown, silent[1], silent[2]] })
         try await b.start(seeds: seeds)
         #expect(await eventually { (try? await a.onLoop { $0.silentSeeds }) == [unknown, silent[2]] })
@@ -90,7 +90,7 @@ import Testing
         try await b.stop()
     }
 
-    @Test("over IPv6, and from a socket of both families to IPv4", arguments: [false, true])
+    @Test("gossip works over IPv6, and from a dual-stack socket to IPv4", arguments: [false, true])
     func families(isMixed: Bool) async throws {
         let ports = freePorts(2)
         let host = isMixed ? "127.0.0.1" : "::1"
@@ -108,7 +108,7 @@ import Testing
         try await b.stop()
     }
 
-    @Test("a node with another secret, or of another cluster, gets in nowhere and is counted")
+    @Test("a node with another secret or cluster name is rejected everywhere and counted")
     func strangers() async throws {
         let ports = freePorts(4)
         let ring = try GossipKeyring([key(1)])
@@ -123,7 +123,7 @@ import Testing
                 let counted = try await a.statistics()
                 return counted[.unknownKey] >= 3 && counted[.foreign] >= 3
             },
-            "they go on trying"
+            "they keep retrying"
         )
         #expect(try await thief.live() == ["t"])
         #expect(try await other.live() == ["o"])
@@ -133,7 +133,7 @@ import Testing
         let counters = try await a.counters()
         #expect(counters.decodeErrors == 0, "nothing of theirs was decoded")
         #expect(try await a.statistics()[.forged] == 0)
-        // The keys are right, and the name is not: the other cluster does not listen either.
+        // The right keys with the wrong cluster name are rejected, too.
         let intruder = try RawSocket(port: ports[3], isDatagram: true)
         intruder.send(try GossipSeal(keyring: ring, label: "test").seal([1, 2, 3], for: .datagram))
         #expect(try await eventually { try await other.statistics()[.foreign] == 1 })
@@ -177,7 +177,7 @@ import Testing
         }
     }
 
-    @Test("what one counts as sent the other counts as received")
+    @Test("one node's sent counters match the other's received counters")
     func figures() async throws {
         try await withGossip(["a", "b"]) { nodes in
             let (a, b) = (nodes[0], nodes[1])
@@ -207,7 +207,7 @@ import Testing
     }
 }
 
-/// What a stranger on the gossip's port can do: nothing to anyone but itself.
+/// An unauthenticated client on the gossip port cannot affect the members.
 @Suite(.ownThread) struct GossipAttackTests {
     /// Datagrams as a member would send them, before they are sealed.
     private func genuine(to port: Int) throws -> [[UInt8]] {
@@ -230,7 +230,7 @@ import Testing
         return packets
     }
 
-    @Test("garbage, cut and changed packets are counted, and nobody notices them", arguments: [true, false])
+    @Test("garbage, truncated and modified packets are counted and have no other effect", arguments: [true, false])
     func garbage(isDatagram: Bool) async throws {
         try await withGossip(["a", "b"]) { nodes in
             let target = nodes[1]
@@ -266,7 +266,7 @@ import Testing
                     var frame = ByteWriter()
                     frame.write(UInt32(packet.count))
                     frame.writeRaw(packet)
-                    // Long enough to be judged.
+                    // Long enough for the header to be checked.
                     frame.writeRaw([UInt8](repeating: 0, count: 64))
                     let socket = try RawSocket(port: target.port, isDatagram: false)
                     socket.send(frame.bytes)
@@ -281,13 +281,13 @@ import Testing
                 #expect(node.events == events)
                 #expect(try await node.live() == ["a", "b"])
             }
-            // What is sealed and means nothing does not get further than the core's decoder.
+            // Correctly encrypted garbage gets no further than the SWIM decoder.
             try RawSocket(port: target.port, isDatagram: true).send(try seal.seal([2, 2, 3], for: .datagram))
             #expect(try await eventually { try await target.counters().decodeErrors == 1 })
         }
     }
 
-    @Test("silent connections are dropped, a flood of them pushes out only itself, and others join meanwhile")
+    @Test("silent connections are dropped, and a flood of them does not keep nodes from joining")
     func flood() async throws {
         var settings = GossipSettings()
         settings.maxStreams = 8
@@ -306,13 +306,13 @@ import Testing
 }
 
 @Suite(.ownThread) struct RotationTests {
-    @Test("keys are changed on live nodes: no packet is refused, nobody is suspected")
+    @Test("rotating keys on live nodes causes no rejected packets or suspicions")
     func rotation() async throws {
         try await withGossip(["a", "b", "c"]) { nodes in
             let old = await nodes[0].gossip.keyring().primary
             let new = try key(9)
             var connections: UInt32 = 0
-            /// Something that every node must hear from every other one, sealed as it is now.
+            /// Every node must receive an update from every other one, encrypted with the current key.
             func talk() async throws {
                 connections += 1
                 for node in nodes {
@@ -350,7 +350,7 @@ import Testing
                 let kept = try node.seen { $0.kept }.map { try GossipKeyring(decoding: $0).keys }
                 #expect(kept == [[old, new], [new, old], [new]])
             }
-            // Who missed it has the old key only, and is a stranger.
+            // A node that missed the rotation has only the old key, and is rejected.
             let late = try TestGossip("d", port: freePorts(1)[0])
             try await late.start(seeds: ["127.0.0.1:\(nodes[0].port)"])
             #expect(try await eventually { try await nodes[0].statistics()[.unknownKey] > 0 })
@@ -362,7 +362,7 @@ import Testing
         }
     }
 
-    @Test("a keyring that cannot be written stays as it was, and changes come one by one")
+    @Test("a keyring that cannot be written is unchanged, and changes run one at a time")
     func files() async throws {
         let a = try TestGossip("a", port: freePorts(1)[0])
         try await a.start()

@@ -40,9 +40,9 @@ func key(_ byte: UInt8) throws -> GossipKey { try GossipKey([UInt8](repeating: b
         #expect(try GossipKey(hex: digits) == key(0x0a) && GossipKey(hex: digits.uppercased()) == key(0x0a))
     }
 
-    @Test("two keys of one fingerprint are not held together, as packets name keys by it")
+    @Test("a keyring rejects two keys with the same fingerprint, because packets identify keys by it")
     func collision() throws {
-        // Found by search: 4 bytes of fingerprint have their birthday at about 2^16 keys.
+        // Search for a collision. With 4-byte fingerprints, the birthday bound is about 2^16 keys.
         var seen: [KeyFingerprint: GossipKey] = [:]
         var pair: (GossipKey, GossipKey)?
         var random = Xoshiro256(seed: 3)
@@ -62,7 +62,7 @@ func key(_ byte: UInt8) throws -> GossipKey { try GossipKey([UInt8](repeating: b
         #expect(throws: KeyringError.sameFingerprint(a.fingerprint)) { try ring.install(b) }
     }
 
-    @Test("without a keyring the key follows from the secret and the cluster's name")
+    @Test("the default key is derived from the secret and the cluster name")
     func derived() throws {
         func ring(_ secret: String, _ cluster: String, _ configured: String = "") throws -> GossipKeyring {
             try GossipKeyring(configured: configured, secret: Array(secret.utf8), cluster: cluster)
@@ -75,7 +75,7 @@ func key(_ byte: UInt8) throws -> GossipKey { try GossipKey([UInt8](repeating: b
         #expect(throws: KeyringError.keyLength(0)) { try ring("one", "x", texts[0] + ",") }
     }
 
-    @Test("a keyring survives its file; a damaged one is refused by what is wrong with it")
+    @Test("a keyring round-trips through its file, and a damaged file is rejected with the reason")
     func file() throws {
         let ring = try GossipKeyring([key(5), key(6), key(7)])
         let bytes = ring.encoded()
@@ -122,7 +122,7 @@ func key(_ byte: UInt8) throws -> GossipKey { try GossipKey([UInt8](repeating: b
         try packet.withUnsafeBytes { try seal.open($0, from: transport) }
     }
 
-    @Test("what one member seals another one opens, with any of its keys, over the transport that it was sealed for")
+    @Test("a member decrypts packets with any of its keys, but only on their original transport")
     func members() throws {
         let (old, new) = (try key(1), try key(2))
         let before = try seal(GossipKeyring([old]))
@@ -138,13 +138,13 @@ func key(_ byte: UInt8) throws -> GossipKey { try GossipKey([UInt8](repeating: b
         #expect(throws: GossipRefusal.unknownKey) { try open(after.seal(message, for: .datagram), before) }
     }
 
-    @Test("another secret is an unknown key, another cluster foreign even if it has the same keys")
+    @Test("another secret counts as an unknown key, and another cluster as foreign even with the same keys")
     func strangers() throws {
         let ring = GossipKeyring(primary: try key(1))
         let own = try seal(ring)
         let packet = try seal(ring, label: "other").seal([1, 2, 3], for: .datagram)
         #expect(throws: GossipRefusal.foreign) { try open(packet, own) }
-        // With a forged hint it is opened, and is not authentic: the whole name is part of what is authenticated.
+        // With a forged label, decryption is attempted but fails, because the full cluster name is authenticated.
         var hinted = packet
         hinted.replaceSubrange(2..<6, with: try own.seal([], for: .datagram)[2..<6])
         #expect(throws: GossipRefusal.forged) { try open(hinted, own) }
@@ -152,7 +152,7 @@ func key(_ byte: UInt8) throws -> GossipKey { try GossipKey([UInt8](repeating: b
         #expect(throws: GossipRefusal.unknownKey) { try open(secret.seal([], for: .datagram), own) }
     }
 
-    @Test("every flipped bit and every cut is refused")
+    @Test("every bit flip and truncation is rejected")
     func tampering() throws {
         let own = try seal(GossipKeyring(primary: try key(1)))
         let packet = try own.seal(Array("n3 is down".utf8), for: .stream)

@@ -41,7 +41,7 @@ import Testing
 
     private static let password = "of the operators"
 
-    /// What the node `name` says of a cluster of these.
+    /// The status report of node `name` in a cluster with these members.
     private static func report(_ name: String, _ members: [String]) -> StatusReport {
         StatusReport(
             node: name,
@@ -69,7 +69,7 @@ import Testing
         )
     }
 
-    @Test("an operator changes the keys of all nodes; a node that is away stops what would cut it off")
+    @Test("an operator rotates the keys of all nodes; steps that would cut off an unreachable node are refused")
     func rotation() async throws {
         try await withGossip(["a", "b", "c"]) { nodes in
             let ports = freePorts(3)
@@ -81,7 +81,7 @@ import Testing
                 entry.adminPort = port
                 configuration.nodes.append(entry)
             }
-            // Who has left is in the file still, and holds nobody up.
+            // A node that has left is still in the file, but does not block the rotation.
             var former = ClusterConfiguration.Node()
             former.id = "d"
             former.adminPort = 1
@@ -97,7 +97,7 @@ import Testing
             let digits = String(repeating: "ab", count: 32)
             let fingerprint = new.fingerprint.description
 
-            // c is away: it keeps its keys, and everything but an installation waits for it.
+            // c is unreachable. It keeps its keys, and blocks every step except installing a key.
             let half = await round.run(.install(key: digits), force: false)
             #expect(half.problems.count == 1 && half.done == 2)
             #expect(half.problems[0].hasPrefix("c does not answer and keeps the keys that it had: "))
@@ -123,7 +123,7 @@ import Testing
                 #expect(await node.gossip.keyring().keys == [new])
                 #expect(!node.events.contains { $0.hasPrefix("suspected") })
             }
-            // By force it is done where it can be done, and said where not.
+            // A forced change is applied where possible, and the failures are reported.
             let forced = await round.run(.use(fingerprint: old), force: true)
             #expect(forced.problems.count == 3)
             #expect(forced.problems[0] == "a refused: no key \(old) is installed here")

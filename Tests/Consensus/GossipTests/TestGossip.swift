@@ -7,7 +7,7 @@ import NIOCore
 import Primitives
 import SWIM
 
-/// One gossip shell on a shard of its own, with everything that it told.
+/// A `Gossip` on its own shard, with a record of its events.
 final class TestGossip: Sendable {
     struct Seen {
         /// `joined b`, `down c`, …
@@ -107,7 +107,7 @@ final class TestGossip: Sendable {
     func counters() async throws -> SWIMCounters { try await onLoop { $0.node.counters } }
 
     func start(seeds: [String] = []) async throws {
-        // Processes that other tests started may have inherited the socket that showed that the port was free.
+        // Child processes of other tests may have inherited the socket that probed for a free port.
         for _ in 0..<500 {
             if (try? await gossip.start()) != nil { return try await join(seeds) }
             try await Task.sleep(for: .milliseconds(10))
@@ -118,7 +118,7 @@ final class TestGossip: Sendable {
 
     private func join(_ seeds: [String]) async throws { try await onLoop { try $0.join(seeds: seeds) } }
 
-    /// As a crash: nobody is told.
+    /// Stops without notifying the other members, like a crash.
     func stop() async throws {
         let isStopped = seen { seen in
             defer { seen.isStopped = true }
@@ -161,7 +161,7 @@ func words(_ event: MemberEvent) -> String {
 }
 
 extension SWIMSettings {
-    /// Nobody is suspected on a busy machine; news travel fast.
+    /// Fast gossip, but no false suspicions on a busy machine.
     static var calm: SWIMSettings {
         var settings = SWIMSettings()
         settings.probeInterval = .milliseconds(2000)
@@ -171,7 +171,7 @@ extension SWIMSettings {
         return settings
     }
 
-    /// Who is gone is down soon.
+    /// Detects failures quickly.
     static var quick: SWIMSettings {
         var settings = SWIMSettings()
         settings.probeInterval = .milliseconds(200)
@@ -182,7 +182,7 @@ extension SWIMSettings {
     }
 }
 
-/// Shells that know the first one's address, started and in agreement; stopped at the end.
+/// Starts nodes with the first as their seed, waits until they agree, and stops them afterwards.
 func withGossip(
     _ names: [String],
     swim: SWIMSettings = .calm,
@@ -227,7 +227,7 @@ func eventually(within seconds: Int = 60, _ condition: () async throws -> Bool) 
     return try await condition()
 }
 
-/// Ports below the ephemeral range that nobody uses just now, for UDP and TCP.
+/// Ports below the ephemeral range that are currently free for UDP and TCP.
 func freePorts(_ count: Int) -> [Int] {
     var ports: [Int] = []
     while ports.count < count {
@@ -252,7 +252,7 @@ private func withLoopback(_ port: Int, _ body: (UnsafePointer<sockaddr>, socklen
     }
 }
 
-/// A blocking client socket straight from the kernel.
+/// A plain blocking client socket.
 final class RawSocket: Sendable {
     struct Refused: Error {}
     private let descriptor: Int32

@@ -21,7 +21,7 @@ import Testing
         try bytes.withUnsafeBytes { try HandshakeFrame(decoding: $0, version: 1) }
     }
 
-    @Test("every handshake frame survives the wire")
+    @Test("every handshake frame round-trips")
     func roundTrip() throws {
         for frame in [
             HandshakeFrame.hello(hello()), .proof([UInt8](repeating: 9, count: 32)), .ready, .refusal("because"),

@@ -10,7 +10,7 @@ import Rooms
 import Testing
 
 @Suite(.ownThread) struct LaneTests {
-    // MARK: What is bulk
+    // MARK: Choosing the lane
 
     private func append(_ group: UInt32 = 1, from: LogIndex, count: Int = 1, size: Int, commit: LogIndex) -> PeerMessage
     {
@@ -92,7 +92,7 @@ import Testing
 
     // MARK: On a link
 
-    /// Two nodes, of which the second does not read before it is released.
+    /// Two nodes. The second does not read until it is released.
     private func withUnreadLink(
         settings: MeshSettings = MeshSettings(),
         _ body: (TestNode, TestNode, _ release: () -> Void) async throws -> Void
@@ -128,7 +128,8 @@ import Testing
             try await a.onLoop { mesh in
                 for _ in 0..<LaneTests.chunks { mesh.send(to: to, message(LaneTests.chunkBytes)) }
             }
-            // The kernel takes no more, and less than half of what may stand in front of the socket would be filled up.
+            // Wait until the kernel accepts no more. A socket queue that is less than half full would still be
+            // refilled.
             #expect(
                 try await eventually {
                     try await a.onLoop { $0.linkStatistics[0].queuedBytes >= MeshSettings().bulkAhead / 2 }
@@ -149,10 +150,10 @@ import Testing
         return before
     }
 
-    @Test("a vote passes tens of MiB of snapshots; what has no lane of its own is passed by nothing")
+    @Test("a vote overtakes tens of MiB of snapshots, but not if they share its lane")
     func overtaking() async throws {
         let passed = try await chunksBefore { LaneTests.chunk($0) }
-        // What the kernels held, what stood in front of the socket, and a frame.
+        // At most the kernel buffers, the socket queue and one frame come first.
         #expect(passed <= LaneTests.chunks / 4, "\(passed) of \(LaneTests.chunks) chunks came first")
         let behind = try await chunksBefore { size in
             .announce(PartitionID(1), RoomName("r"), body: [UInt8](repeating: 1, count: size)[...])
@@ -160,7 +161,7 @@ import Testing
         #expect(behind == LaneTests.chunks)
     }
 
-    @Test("a group's appends stay in order across the lanes, another group's pass")
+    @Test("a group's appends stay in order across lanes, while another group's overtake them")
     func appendOrder() async throws {
         try await withUnreadLink { a, b, release in
             let to = b.identity.node

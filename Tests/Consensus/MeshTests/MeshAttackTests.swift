@@ -6,7 +6,7 @@ import PeerProtocol
 import Primitives
 import Testing
 
-/// What a stranger on the mesh port can do: nothing to anyone but itself.
+/// An unauthenticated client on the mesh port cannot affect the nodes.
 @Suite(.ownThread) struct MeshAttackTests {
     private func hello(_ name: String, cluster: String = "test") -> Hello {
         Hello(
@@ -24,7 +24,7 @@ import Testing
         try frame.withUnsafeBytes { try HandshakeFrame(decoding: $0, version: PeerFrame.version) }
     }
 
-    @Test("a refusal from a stranger is told as a stranger's: nobody acts on it")
+    @Test("a refusal from an unauthenticated client is flagged as such, so that nothing acts on it")
     func strangersRefusal() async throws {
         let ports = freePorts(2)
         let b = TestNode(identity("b"), port: ports[1], peers: [peer("a", ports[0])])
@@ -36,7 +36,7 @@ import Testing
         try await b.stop()
     }
 
-    @Test("garbage on the port costs nobody: the link of the others stays up and their messages flow")
+    @Test("garbage on the port does not disturb existing links or their messages")
     func garbage() async throws {
         let ports = freePorts(2)
         let a = TestNode(identity("a"), port: ports[0], peers: [peer("b", ports[1])])
@@ -78,7 +78,7 @@ import Testing
         try await b.stop()
     }
 
-    @Test("without the secret neither a guess, nor the acceptor's own proof, nor none at all gets in")
+    @Test("a guessed, reflected or missing proof is refused")
     func withoutSecret() async throws {
         let ports = freePorts(2)
         let b = TestNode(identity("b"), port: ports[0], peers: [peer("a", ports[1])])
@@ -111,7 +111,7 @@ import Testing
         try await b.stop()
     }
 
-    @Test("a recorded handshake cannot be played again: the nonce is new each time")
+    @Test("a recorded handshake cannot be replayed, because each nonce is new")
     func replay() async throws {
         let ports = freePorts(2)
         let b = TestNode(identity("b"), port: ports[0], peers: [peer("a", ports[1])])
@@ -124,7 +124,7 @@ import Testing
         let proof = try LinkRole.dialler.proof(secret: secret, diallerHello: own, acceptorHello: answer)
         first.send(HandshakeFrame.proof(proof).encoded())
         guard case .proof(let theirs) = try decode(first.receiveFrame()) else {
-            Issue.record("the right proof was not taken")
+            Issue.record("the correct proof was not accepted")
             return
         }
         #expect(
@@ -139,7 +139,7 @@ import Testing
         try await b.stop()
     }
 
-    @Test("a silent connection is closed after the handshake time-out, and a flood of them pushes out only itself")
+    @Test("silent connections are closed after the handshake timeout, and a flood of them does not keep peers out")
     func silence() async throws {
         let ports = freePorts(2)
         var settings = MeshSettings()
@@ -156,14 +156,14 @@ import Testing
         _ = try await a.mesh.start()
         let node = b.identity.node
         #expect(try await eventually { try await a.onLoop { $0.isUp(node) } })
-        // 92 were pushed out at once; the rest ran into the time-out or were pushed out by the honest one.
+        // 92 were evicted immediately. The rest timed out, or were evicted by the real peer.
         #expect(try await eventually { try await b.onLoop { $0.failedHandshakes } >= 100 })
         for socket in flood { #expect(socket.receiveAll().isEmpty) }
         try await a.stop()
         try await b.stop()
     }
 
-    @Test("bad bytes on a proven link end it with a reason; it comes up again")
+    @Test("malformed data closes an authenticated link with a reason, and the link reconnects")
     func badMessage() async throws {
         let ports = freePorts(2)
         let b = TestNode(identity("b"), port: ports[0], peers: [peer("a", ports[1])])

@@ -18,7 +18,7 @@ import Testing
         return settings
     }
 
-    @Test("with certificates links speak TLS: small and large messages, both lanes, in order, and figures agree")
+    @Test("TLS links deliver small and large messages in order on both lanes, and their counters agree")
     func encrypted() async throws {
         let certificates = try Certificates()
         let ports = freePorts(2)
@@ -60,8 +60,7 @@ import Testing
         #expect(await eventually { b.seen { $0.chunks } == 8 })
         let out = try await a.onLoop { $0.linkStatistics[0] }
         let inward = try await b.onLoop { $0.linkStatistics[0] }
-        // What crosses the network is counted, and the records of TLS are part of it; of its handshake the acceptor
-        // does not know yet whose it is.
+        // The counters include TLS overhead. The acceptor cannot attribute the TLS handshake to a peer yet.
         #expect(out.bytesOut > 28 << 20 && out.bytesOut >= inward.bytesIn && out.bytesOut - inward.bytesIn < 8192)
         #expect(out.connects == 1 && out.bulkMessagesOut == 8)
         #expect(a.seen { $0.downs }.isEmpty && b.seen { $0.downs }.isEmpty)
@@ -69,7 +68,7 @@ import Testing
         try await b.stop()
     }
 
-    @Test("new certificates hold for the links that are made from then on, without a restart")
+    @Test("new certificates apply to new links without a restart")
     func renewed() async throws {
         let certificates = try Certificates()
         let ports = freePorts(2)
@@ -91,13 +90,13 @@ import Testing
         try await b.stop()
     }
 
-    /// Who must not get in, by what it has; the second node is as it should be. `a` dials.
+    /// The ways in which a node can lack credentials. The other node is configured correctly. `a` dials.
     enum Stranger: String, CaseIterable {
         case dialsWithoutTLS, acceptsWithoutTLS, otherAuthority, otherAuthorityAccepts, wrongSecret, clientOnly
     }
 
     @Test(
-        "without a certificate of the authority, or without the secret, nobody gets in; both sides say why",
+        "a node without the secret or a certificate from the CA is refused, and both sides report why",
         arguments: Stranger.allCases
     )
     func refused(_ stranger: Stranger) async throws {
@@ -114,7 +113,7 @@ import Testing
             reasons = ("the peer does not speak TLS", "it speaks TLS and this node does not")
         case .otherAuthority:
             first = try settings(try Certificates(), "client")
-            // The dialler looks first: it does not trust the other side either.
+            // The dialler verifies first, and it does not trust the other side either.
             reasons = ("certificate of the peer", "alert")
         case .otherAuthorityAccepts:
             second = try settings(try Certificates(), "client")
@@ -122,7 +121,7 @@ import Testing
         case .wrongSecret:
             reasons = ("refused by the peer: the cluster secret", "the cluster secret of 'a' is not this node's")
         case .clientOnly:
-            // It trusts the authority, and has no certificate to show.
+            // It trusts the CA, but has no certificate of its own.
             first.tls = try TLSContext(authorities: certificates.path("ca.crt"))
             reasons = ("alert", "peer did not return a certificate")
         }
@@ -148,7 +147,7 @@ import Testing
         try await b.stop()
     }
 
-    @Test("a proof is good for the TLS connection that it was made on alone")
+    @Test("a proof is valid only on the TLS connection that it was made for")
     func binding() throws {
         let hellos = ([UInt8](repeating: 1, count: 70), [UInt8](repeating: 2, count: 70))
         func proof(_ channel: [UInt8]) throws -> [UInt8] {
@@ -180,7 +179,7 @@ import Testing
         #expect(try proof(bindings[0]) != proof([]))
     }
 
-    @Test("a file that does not fit is named")
+    @Test("the error names an unusable TLS file")
     func files() throws {
         let certificates = try Certificates()
         let (ca, crt, key) = (

@@ -17,7 +17,7 @@ import Testing
         }
     }
 
-    @Test("two nodes connect, 100,000 small messages cross each way in order, and the figures agree")
+    @Test("two nodes connect, 100,000 small messages cross each way in order, and the counters agree")
     func twoNodes() async throws {
         let (a, b, _) = try await pair()
         #expect(try await bothUp(a, b))
@@ -39,7 +39,7 @@ import Testing
         var writer = ByteWriter()
         for value in 0..<count { number(value).encode(into: &writer) }
         let payload = UInt64(writer.count)
-        // The dialler counts the handshake, the acceptor does not know yet whose it is.
+        // The dialler counts the handshake. The acceptor cannot attribute it to a peer yet.
         #expect(out.bytesOut >= payload && out.bytesOut < payload + 512)
         #expect(inward.bytesIn >= payload && inward.bytesIn <= out.bytesOut)
         #expect(out.queuedBytes == 0)
@@ -103,7 +103,7 @@ import Testing
         try await b.stop()
     }
 
-    @Test("an unknown name, an identity that is the node's own, and a node that does not admit refuse with a reason")
+    @Test("an unknown name, the node's own identity, and a peer that is not admitted are refused with a reason")
     func moreRefusals() async throws {
         let ports = freePorts(2)
         let a = TestNode(identity("a"), port: ports[0], peers: [peer("b", ports[1])])
@@ -135,7 +135,7 @@ import Testing
         try await f.stop()
     }
 
-    @Test("check 5: of two processes of one name the newer incarnation stays, the older is refused")
+    @Test("of two processes with the same name, the newer incarnation stays and the older is refused")
     func duplicateName() async throws {
         let ports = freePorts(3)
         let b = TestNode(identity("b"), port: ports[0], peers: [peer("a", ports[1])])
@@ -156,9 +156,9 @@ import Testing
         try await b.stop()
     }
 
-    @Test("check 5: a process that is heard keeps its link against a newer one, which runs on a copy of its disk")
+    @Test("an active process keeps its link against a newer one that runs on a clone of its disk")
     func copiedDirectory() async throws {
-        // On a busy machine the real one may be silent for so long that it is not heard: then nothing was tested.
+        // On a busy machine, the original process may fall silent for too long. That attempt tests nothing, so retry.
         for _ in 0..<4 where try await keepsItsLink() { return }
         Issue.record("the newer process was let in each time")
     }
@@ -185,7 +185,7 @@ import Testing
         return isRefused && isKept
     }
 
-    @Test("check 5: one identity under two names is refused with a reason on both sides")
+    @Test("one identity under two names is refused with a reason on both sides")
     func duplicateIdentity() async throws {
         let ports = freePorts(3)
         let c = TestNode(identity("c"), port: ports[0], peers: [peer("a", ports[1]), peer("b", ports[2])])
@@ -202,7 +202,7 @@ import Testing
         for node in [a, b, c] { try await node.stop() }
     }
 
-    @Test("a node that stops is down at once, and up again with its next incarnation", arguments: ["a", "b"])
+    @Test("a node that stops is down immediately, and up again with its next incarnation", arguments: ["a", "b"])
     func restart(_ restarted: String) async throws {
         let (a, b, ports) = try await pair()
         #expect(try await bothUp(a, b))
@@ -246,7 +246,7 @@ import Testing
         try await b.stop()
     }
 
-    @Test("a link that brought messages, and then none for too long, is reset and comes up again; a quiet one stays")
+    @Test("a link that falls silent is reset and reconnects, but one that never carried messages stays up")
     func silence() async throws {
         var settings = MeshSettings()
         settings.maxSilence = .milliseconds(1500)
@@ -256,14 +256,15 @@ import Testing
         try await a.onLoop { _ = $0.send(to: to, .snapshotProgress(.control, index: 1, received: 0)) }
         #expect(await eventually { b.seen { $0.downs } == ["a: nothing was heard for 1500 ms"] })
         #expect(await eventually { b.seen { $0.ups } == ["a", "a"] })
-        // The new link brings nothing, as those of nodes that still wait for others: longer than the bound.
+        // The new link carries no messages for longer than the limit, as between nodes that are still waiting for
+        // others.
         try await Task.sleep(for: .milliseconds(2000))
         #expect(b.seen { $0.downs.count } == 1)
         try await a.stop()
         try await b.stop()
     }
 
-    @Test("a node that was let go is told so over its link, which ends after the farewell")
+    @Test("a removed node can be notified over its link, which closes after a grace period")
     func farewell() async throws {
         var settings = MeshSettings()
         settings.farewell = .milliseconds(1500)
@@ -276,7 +277,7 @@ import Testing
             mesh.send(to: to, number(7))
         }
         #expect(await eventually { b.seen { $0.numbers[NodeID(97)] } == [7] })
-        #expect(try await a.onLoop { $0.linkStatistics }.isEmpty, "it is no peer any more")
+        #expect(try await a.onLoop { $0.linkStatistics }.isEmpty, "it is no longer a peer")
         #expect(await eventually { b.seen { $0.downs.count } == 1 })
         #expect(MonotonicClock.now() - begin >= .milliseconds(1490))
         // Whoever dials, it does not come up.
@@ -288,7 +289,7 @@ import Testing
         try await b.stop()
     }
 
-    @Test("a message of megabytes arrives whole; one above the frame limit is not sent; without a link none is")
+    @Test("a multi-megabyte message arrives intact; nothing is sent above the frame limit or without a link")
     func bigMessages() async throws {
         let (a, b, _) = try await pair()
         let to = b.identity.node

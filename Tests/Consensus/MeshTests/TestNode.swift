@@ -8,7 +8,7 @@ import PeerProtocol
 import Primitives
 import Raft
 
-/// One mesh on a shard of its own, with everything that it told.
+/// A `Mesh` on its own shard, with a record of its events.
 final class TestNode: Sendable {
     struct Seen {
         var events: [MeshEvent] = []
@@ -19,7 +19,7 @@ final class TestNode: Sendable {
         /// Numbers of `.snapshotProgress` messages by sender.
         var numbers: [NodeID: [UInt64]] = [:]
         var bodies: [Int] = []
-        /// Chunks of snapshots, and how many of them had come when each number came.
+        /// The number of snapshot chunks received, in total and when each numbered message arrived.
         var chunks = 0
         var chunksBefore: [Int] = []
         /// The first entry of each append.
@@ -117,7 +117,7 @@ func identity(
     )
 }
 
-/// Ports below the ephemeral range that nobody listens on just now.
+/// Ports below the ephemeral range that are currently free.
 func freePorts(_ count: Int) -> [Int] {
     var ports: [Int] = []
     while ports.count < count {
@@ -176,7 +176,7 @@ func number(_ value: UInt64) -> PeerMessage {
     .snapshotProgress(GroupID(rawValue: 1), index: value, received: value &* 3)
 }
 
-/// A blocking client socket straight from the kernel.
+/// A plain blocking client socket.
 final class RawSocket: Sendable {
     struct Refused: Error {}
     let descriptor: Int32

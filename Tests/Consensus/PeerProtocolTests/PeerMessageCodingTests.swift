@@ -11,7 +11,7 @@ import Testing
         return writer.bytes
     }
 
-    @Test("every message survives the wire, from lent memory and from an array", arguments: 0..<RandomMessages.cases)
+    @Test("every message round-trips, from borrowed memory and from an array", arguments: 0..<RandomMessages.cases)
     func roundTrip(index: Int) throws {
         var source = RandomMessages(seed: UInt64(index) + 1)
         for _ in 0..<300 {
@@ -27,7 +27,7 @@ import Testing
         }
     }
 
-    @Test("every Raft message survives the wire", arguments: 0..<RandomMessages.raftCases)
+    @Test("every Raft message round-trips", arguments: 0..<RandomMessages.raftCases)
     func raftRoundTrip(index: Int) throws {
         var source = RandomMessages(seed: UInt64(index) + 100)
         for _ in 0..<300 {
@@ -43,7 +43,7 @@ import Testing
         }
         let bytes = frame(.publications(PartitionID(3), RoomName("gov:alerts"), epoch: 9, publications))
         guard case .publications(_, let room, _, let decoded) = try PeerMessage(decoding: bytes[4...]) else {
-            Issue.record("another message came out")
+            Issue.record("a different message was decoded")
             return
         }
         bytes.withUnsafeBytes { whole in
@@ -130,7 +130,7 @@ import Testing
         }
     }
 
-    @Test("mutated messages are decoded or refused, never a trap, and what is decoded encodes again")
+    @Test("mutated messages are decoded or rejected without trapping, and decoded ones can be encoded again")
     func mutations() throws {
         var source = RandomMessages(seed: 4711)
         var refused = 0

@@ -340,7 +340,7 @@ struct RandomMessages {
         return RaftMessage(from: NodeID(random.next()), to: NodeID(random.next()), term: number(), body: body)
     }
 
-    /// Small, middling and huge numbers alike, with the extremes.
+    /// Small, medium and huge numbers, including the extremes.
     mutating func number() -> UInt64 {
         switch random.below(8) {
         case 0: 0

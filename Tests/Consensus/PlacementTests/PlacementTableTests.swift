@@ -30,8 +30,8 @@ private func checkInvariants(_ table: PlacementTable, _ nodes: [PlacementNode], 
         #expect(list.count == min(factor, nodes.count))
         #expect(Set(list).count == list.count)
         let zones = list.compactMap { id in nodes.first { $0.id == id }?.zone }
-        #expect(zones.count == list.count, "only living nodes keep replicas")
-        if zoneCount >= factor { #expect(Set(zones).count == list.count, "each copy has a zone of its own") }
+        #expect(zones.count == list.count, "only live nodes hold replicas")
+        if zoneCount >= factor { #expect(Set(zones).count == list.count, "each replica is in a different zone") }
     }
 }
 
@@ -69,7 +69,7 @@ private func checkInvariants(_ table: PlacementTable, _ nodes: [PlacementNode], 
     }
 
     @Test(
-        "a join moves about one part in N, all of it to the new node",
+        "a join moves about 1/N of the replicas, all to the new node",
         arguments: [(64, 3), (64, 5), (64, 9), (256, 29), (1024, 99)]
     )
     func join(partitions: Int, count: Int) throws {
@@ -90,7 +90,7 @@ private func checkInvariants(_ table: PlacementTable, _ nodes: [PlacementNode], 
     }
 
     @Test(
-        "a leave moves what the node had and little more",
+        "a leave moves little more than the node's own replicas",
         arguments: [(64, 5), (64, 10), (256, 30), (1024, 100)]
     )
     func leave(partitions: Int, count: Int) throws {
@@ -110,7 +110,7 @@ private func checkInvariants(_ table: PlacementTable, _ nodes: [PlacementNode], 
         }
     }
 
-    @Test("owners stay where they are, apart from what a new node takes and what evenness asks")
+    @Test("owners move only to a new node or to restore the balance")
     func stickyOwners() throws {
         let before = try repair(nodes(5))
         let after = try repair(before, nodes(6))
@@ -148,13 +148,13 @@ private func checkInvariants(_ table: PlacementTable, _ nodes: [PlacementNode], 
         nodes[2].weight = 100
         let heavy = try repair(uneven, nodes, partitions: 256, factor: 3)
         checkInvariants(heavy, nodes, partitions: 256, factor: 3)
-        #expect(heavy.partitions(of: nodes[2].id).count == 256, "a node keeps at most one copy of each")
+        #expect(heavy.partitions(of: nodes[2].id).count == 256, "a node holds at most one replica of each partition")
         #expect(throws: PlacementError.partitionsChanged(from: 256, to: 128)) {
             try repair(heavy, nodes, partitions: 128)
         }
     }
 
-    @Test("copies go to different zones, evenly where the zones allow it", arguments: [3, 4, 5, 7, 10])
+    @Test("replicas go to different zones, evenly where the zones allow it", arguments: [3, 4, 5, 7, 10])
     func zones(count: Int) throws {
         let all = nodes(count, zones: 3)
         let table = try repair(all)
@@ -167,7 +167,7 @@ private func checkInvariants(_ table: PlacementTable, _ nodes: [PlacementNode], 
         }
     }
 
-    @Test("with fewer zones than copies no zone keeps more than it must")
+    @Test("with fewer zones than replicas, no zone keeps more than it must")
     func fewZones() throws {
         let all = nodes(6, zones: 2)
         let table = try repair(all)
@@ -211,7 +211,7 @@ private func checkInvariants(_ table: PlacementTable, _ nodes: [PlacementNode], 
         }
     }
 
-    @Test("fewer nodes than copies keep everything, and a later node takes its part")
+    @Test("with fewer nodes than replicas, each node holds everything, and a new node takes its share")
     func smallClusters() throws {
         let one = try repair(nodes(1))
         #expect(one.replicas.allSatisfy { $0 == [nodes(1)[0].id] })
@@ -222,7 +222,7 @@ private func checkInvariants(_ table: PlacementTable, _ nodes: [PlacementNode], 
         checkInvariants(three, nodes(3), partitions: 64, factor: 3)
     }
 
-    @Test("nonsense is refused with its reason")
+    @Test("invalid input is rejected with the reason")
     func refusals() {
         #expect(throws: PlacementError.noNodes) { try repair([]) }
         #expect(throws: PlacementError.partitionsOutOfRange(0)) { try repair(nodes(3), partitions: 0) }
@@ -246,7 +246,7 @@ private func checkInvariants(_ table: PlacementTable, _ nodes: [PlacementNode], 
         }
     }
 
-    @Test("a table survives its encoding, in about six bytes a partition")
+    @Test("a table round-trips, at about six bytes per partition")
     func roundTrip() throws {
         for (partitions, count) in [(1, 1), (64, 5), (1024, 200)] {
             let table = try repair(nodes(count), partitions: partitions)

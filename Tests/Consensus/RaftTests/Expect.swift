@@ -1,6 +1,6 @@
 import Testing
 
-/// `#expect` for a condition that mutates what it asks, which the macro cannot capture.
+/// `#expect` for a condition that calls a mutating method, which the macro cannot capture.
 func expect(_ condition: Bool, sourceLocation: SourceLocation = #_sourceLocation) {
     #expect(condition, sourceLocation: sourceLocation)
 }

@@ -14,7 +14,7 @@ struct MembershipChangeTests {
         for change in changes { #expect(try MembershipChange(decoding: change.encoded()) == change) }
     }
 
-    @Test("cut, padded and unknown encodings are refused")
+    @Test("truncated, padded and unknown encodings are refused")
     func malformed() {
         let good = MembershipChange.enterJoint(voters: ids(1, 2), learners: ids(3)).encoded()
         for count in 0..<good.count {
@@ -29,7 +29,7 @@ struct MembershipChangeTests {
         }
     }
 
-    @Test("a group takes in every node of the largest cluster, as the control group must")
+    @Test("a group can contain every node of the largest cluster, as the control group must")
     func largest() throws {
         let learners = (4...1024).map { NodeID($0) }
         let change = MembershipChange.setLearners(learners)
@@ -48,7 +48,7 @@ struct MembershipChangeTests {
         #expect(new == Membership(voters: ids(3, 4, 5), learners: ids(2)))
     }
 
-    @Test("what does not fit changes nothing")
+    @Test("an invalid change has no effect")
     func unfit() {
         let plain = Membership(voters: ids(1, 2, 3))
         let joint = Membership(voters: ids(1), outgoing: ids(1, 2, 3))

@@ -80,7 +80,7 @@ struct ProgressTests {
         #expect(progress.match == 0)
         #expect(progress.next == 4)
         #expect(progress.state == .probe)
-        // Until it acknowledges something anew: what it is filled with must reach far enough.
+        // It counts as damaged until its next acknowledgement, so that it gets a recent enough snapshot.
         #expect(progress.isDamaged)
         expect(!progress.acceptedThrough(0))
         #expect(progress.isDamaged)

@@ -5,7 +5,7 @@ import Testing
 @Suite("Quorum")
 struct QuorumTests {
     @Test(
-        "a majority has reached the middle value",
+        "the majority value is the median",
         arguments: [
             ([], UInt64.max), ([7], 7), ([7, 3], 3), ([1, 9, 5], 5), ([1, 2, 3, 4], 2), ([9, 1, 8, 2, 5], 5),
             ([0, 0, 4, 4, 4], 4), ([0, 0, 0, 4, 4], 0),
@@ -13,7 +13,7 @@ struct QuorumTests {
     )
     func majority(values: [UInt64], expected: UInt64) { #expect(Quorum.majorityValue(values) == expected) }
 
-    @Test("the majority value is what counting says, for random values")
+    @Test("the majority value matches a brute-force count on random input")
     func counting() {
         var random = Xoshiro256(seed: 3)
         for _ in 0..<500 {

@@ -41,7 +41,7 @@ struct RaftLogTests {
         #expect(log.entries(from: 1, maxBytes: 75).count == 3)
     }
 
-    @Test("the place where two logs may agree skips whole terms")
+    @Test("the search for the last possible match skips whole terms")
     func lastPossibleMatch() {
         let log = log([1, 1, 2, 2, 4, 4])
         func match(_ index: LogIndex, _ term: Term) -> LogIndex {
@@ -55,7 +55,7 @@ struct RaftLogTests {
         #expect(log.lastPossibleMatch(index: 6, term: 3).term == 2)
     }
 
-    @Test("the place where two logs may agree is the step by step search, for random logs")
+    @Test("the last possible match equals the result of a linear search on random logs")
     func lastPossibleMatchModel() {
         var random = Xoshiro256(seed: 5)
         for _ in 0..<300 {
@@ -79,7 +79,7 @@ struct RaftLogTests {
         }
     }
 
-    @Test("truncation takes back what was handed out and durable, and forgets the terms")
+    @Test("truncation lowers the written and durable indices, and forgets the terms")
     func truncate() {
         var log = log([1, 1, 2, 3], commit: 1)
         log.truncate(after: 2)
@@ -114,7 +114,7 @@ struct RaftLogTests {
         #expect(out.map(\.index) == [3])
     }
 
-    @Test("a long log leaves the memory in parts, and can be read from the first entry that is left")
+    @Test("a long log is evicted in batches, and can be read from the first remaining entry")
     func evictInParts() {
         let part = LogIndex(RaftLog.evictedTogether)
         var log = RaftLog(RestoredReplica())
@@ -126,7 +126,7 @@ struct RaftLogTests {
         log.evict(upTo: part * 2 + 10)
         #expect(log.memoryFirst == part + 1)
         #expect(log.entries(from: part + 1, maxBytes: 1).map(\.index) == [part + 1])
-        // What is evicted later is at most what was committed when it was asked for.
+        // Later batches stop at what was committed when the eviction was requested.
         log.commitTo(part * 2 + 10)
         log.evictMore(atMost: Int(part))
         #expect(log.memoryFirst == part * 2 + 1)
@@ -159,7 +159,7 @@ struct RaftLogTests {
         #expect(log.termStarts.first == TermStart(index: 2, term: 2))
     }
 
-    @Test("a restored snapshot replaces the log and keeps the entries beside it")
+    @Test("a restored snapshot replaces the log and keeps the entries sent with it")
     func restore() {
         var log = log([1, 1, 1])
         let membership = Membership(voters: [NodeID(1)])

@@ -49,9 +49,9 @@ struct RaftNodeTests {
         return RaftMessage(from: one, to: two, term: term, body: .append(request))
     }
 
-    // MARK: - Hand-over
+    // MARK: - Leadership transfer
 
-    @Test("who is handed a leadership while a change of members is to be applied takes it some ticks later")
+    @Test("the target of a transfer campaigns once it has applied a pending membership change")
     func transferWaitsForMembership() throws {
         let change = Entry(term: 1, index: 1, kind: .membership, data: MembershipChange.setLearners([]).encoded())
         var log = restored(last: 1, commit: 1)
@@ -83,9 +83,9 @@ struct RaftNodeTests {
         }
     }
 
-    // MARK: - The only member
+    // MARK: - Single-member groups
 
-    @Test("an only member may write, apply and note an entry in one step, but not while others are under way")
+    @Test("a sole member may write and apply an entry in one step, but not while others are in flight")
     func onlyMember() throws {
         var single = node(voters: [2])
         var ready = Ready()
@@ -142,7 +142,7 @@ struct RaftNodeTests {
         #expect(current == .accepted(term: 2, index: 3))
         cluster.stabilize(only: [two, three])
         cluster.packets.removeAll()
-        // It resumes and still believes to lead: what it sends is refused, what it asks is not confirmed.
+        // It resumes and still believes that it leads. Its appends are rejected, and its reads are not confirmed.
         #expect(cluster.node(1).role == .leader)
         let acceptsRead = cluster.with(one) { $0.readIndex(context: 1) }
         #expect(acceptsRead)
@@ -200,7 +200,7 @@ struct RaftNodeTests {
         #expect(cluster.violations.isEmpty)
     }
 
-    @Test("a vote is given once a term, also after a step-down within the term and after a restart")
+    @Test("a replica votes once per term, even after stepping down or restarting")
     func oneVote() {
         var voter = node()
         var ready = Ready()
@@ -253,14 +253,15 @@ struct RaftNodeTests {
 
     // MARK: - Storage contract
 
-    @Test("a reply that depends on an unfinished write waits in line behind it")
+    @Test("a reply that depends on an unfinished write waits for it")
     func replyInLine() {
         var follower = node()
         var ready = Ready()
         follower.step(append(after: 0, 0, [Entry(term: 1, index: 1)]))
         follower.takeReady(into: &ready)
         #expect(ready.mustSync)
-        // The same append again, while the first write is under way: nothing to write, and yet not to be answered now.
+        // The same append arrives while the first write is in flight. There is nothing to write, but the reply must
+        // wait.
         follower.step(append(after: 0, 0, [Entry(term: 1, index: 1)]))
         follower.takeReady(into: &ready)
         #expect(ready.entries.isEmpty)
@@ -275,7 +276,7 @@ struct RaftNodeTests {
         #expect(follower.anomalies == RaftAnomalies())
     }
 
-    @Test("a late answer of storage does not vouch for entries that left the log and came back")
+    @Test("a late storage confirmation does not vouch for entries that were truncated and appended again")
     func appendABA() {
         var replica = restored(last: 1)
         replica.hardState.commit = 1
@@ -297,7 +298,7 @@ struct RaftNodeTests {
         #expect(follower.stableIndex == 1)
         follower.onAppended(term: 3, index: 4)
         #expect(follower.stableIndex == 4)
-        // An answer too many is counted and ignored.
+        // An extra confirmation is counted and ignored.
         follower.onAppended(term: 3, index: 4)
         #expect(follower.anomalies.unknownWrites == 1)
     }
@@ -345,7 +346,7 @@ struct RaftNodeTests {
         #expect(candidate.role == .leader)
     }
 
-    @Test("a candidate asks for votes at once, but not for a log that is still being written")
+    @Test("a candidate requests votes immediately, unless its log is still being written")
     func asksForDurableLog() {
         for isWritten in [false, true] {
             var candidate = node(voters: [1, 2, 3])
@@ -382,7 +383,7 @@ struct RaftNodeTests {
         #expect(ready.readStates == [ReadState(context: 1, index: 1)])
     }
 
-    @Test("committed entries below the memory are asked for and applied")
+    @Test("committed entries that are not in memory are read from disk and applied")
     func applyFromDisk() {
         var replica = restored(last: 5, commit: 4)
         let all = replica.entries
@@ -395,7 +396,7 @@ struct RaftNodeTests {
         #expect(read?.from == 1)
         #expect(ready.committed.isEmpty)
         #expect(!follower.hasReady)
-        // Nothing yet: asked again at the next tick.
+        // An empty read is retried at the next tick.
         follower.onEntriesRead(read!, entries: [])
         #expect(!follower.hasReady)
         follower.tick()
@@ -486,7 +487,7 @@ struct RaftNodeTests {
         #expect(follower.isPromotable)
     }
 
-    @Test("who has got a snapshot from a leader whose log was itself copied is not sent another one")
+    @Test("a leader whose own log came from a snapshot sends a follower only one snapshot")
     func snapshotFromCopiedLog() throws {
         // The log begins at 100, and the term of 99 is not known.
         let membership = Membership(voters: [two], learners: [one])
@@ -510,7 +511,7 @@ struct RaftNodeTests {
         leader.takeReady(into: &ready)
         leader.onAppended(term: 2, index: 105)
         #expect(leader.role == .leader)
-        // One has nothing.
+        // Node 1 has an empty log.
         let nothing = AppendReply(index: 105, rejected: true, hintIndex: 0, hintTerm: 0)
         leader.step(RaftMessage(from: one, to: two, term: leader.term, body: .appendReply(nothing)))
         leader.takeReady(into: &ready)
@@ -539,7 +540,7 @@ struct RaftNodeTests {
         #expect(other.lastIndex == 5)
     }
 
-    @Test("random messages trap nothing, change nothing committed, and never lower the term")
+    @Test("random messages never trap, change nothing committed, and never lower the term")
     func garbage() {
         var random = Xoshiro256(seed: 11)
         for _ in 0..<400 {
@@ -619,7 +620,7 @@ struct RaftNodeTests {
 
     // MARK: - Timers
 
-    @Test("election timeouts lie within one and two election times, and differ by seed")
+    @Test("randomized timeouts lie between one and two election timeouts, and depend on the seed")
     func timeouts() {
         func timeout(seed: UInt64) -> Int {
             var node = RaftNode(

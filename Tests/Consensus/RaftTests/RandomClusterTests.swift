@@ -125,7 +125,7 @@ private struct RandomRun {
     private mutating func propose() {
         guard let leader = cluster.replicas.indices.first(where: { cluster.replicas[$0].node?.role == .leader })
         else { return }
-        // Also to an old leader that does not know it yet.
+        // Sometimes pick a leader that does not know yet that it was deposed.
         let id = random.chance(1, in: 2) ? cluster.leader ?? cluster.replicas[leader].id : cluster.replicas[leader].id
         proposals += 1
         let data = Array("p\(proposals)".utf8)
@@ -171,7 +171,7 @@ private struct RandomRun {
             let to = cluster.replicas[pick()].id
             cluster.cuts.append((from, to))
         } else {
-            // A whole node, both ways.
+            // Isolate a node in both directions.
             let lone = cluster.replicas[pick()].id
             for replica in cluster.replicas where replica.id != lone {
                 cluster.cuts.append((lone, replica.id))

@@ -3,8 +3,8 @@ import Primitives
 import Raft
 import Testing
 
-/// Runs `Scripts/*.txt`: commands, `----`, then what they must print. `VENCEJO_REWRITE=1` writes what they do print
-/// into the source folder, for review.
+/// Runs `Scripts/*.txt`: commands, `----`, then the expected output. `VENCEJO_REWRITE=1` writes the actual output to
+/// the source folder, for review.
 @Suite("Scripts")
 struct ScriptTests {
     static let names: [String] = {
@@ -17,7 +17,7 @@ struct ScriptTests {
     @Test("the scripts are found")
     func found() { #expect(Self.names.count >= 15) }
 
-    @Test("a script prints what it says", arguments: names)
+    @Test("a script prints its expected output", arguments: names)
     func script(name: String) throws {
         let sources = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("Scripts")
         let isRewriting = ProcessInfo.processInfo.environment["VENCEJO_REWRITE"] == "1"

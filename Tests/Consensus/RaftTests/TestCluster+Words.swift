@@ -1,7 +1,7 @@
 import Primitives
 import Raft
 
-// The words of the scripts' traces.
+// Formats the traces that scripts print.
 extension TestCluster {
     func describe(_ write: Write) -> String {
         var parts: [String] = []

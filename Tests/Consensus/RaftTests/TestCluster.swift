@@ -4,7 +4,7 @@ import Raft
 /// Replicas with disks, a network and a state machine each, all on one thread and under the test's control; every step
 /// checks Raft's safety properties (Raft, figure 3).
 final class TestCluster {
-    /// What travels: messages, and whole snapshots beside them.
+    /// A message or a whole snapshot in transit.
     enum Packet {
         case message(RaftMessage)
         case snapshot(SnapshotStream)
@@ -59,7 +59,7 @@ final class TestCluster {
         }
     }
 
-    /// A write that is under way; the order of a replica's writes is kept.
+    /// A write in flight. A replica's writes complete in order.
     struct Write {
         var hardState: HardState?
         var entries: [Entry] = []
@@ -105,7 +105,7 @@ final class TestCluster {
     /// Broken safety properties; must stay empty.
     var violations: [String] = []
 
-    // What the checks remember.
+    // State of the safety checks.
     private var leaders: [Term: NodeID] = [:]
     private struct EntryKey: Hashable {
         var index: LogIndex
@@ -174,7 +174,7 @@ final class TestCluster {
 
     private func violate(_ text: String) { violations.append(text) }
 
-    // MARK: - Life
+    // MARK: - Lifecycle
 
     func start(_ position: Int, isFaulty: Bool = false) {
         let replica = replicas[position]
@@ -203,7 +203,7 @@ final class TestCluster {
         check(position)
     }
 
-    /// The process dies: the first `surviving` writes under way reach the disk, the others do not.
+    /// The process dies: the first `surviving` writes in flight reach the disk, the others do not.
     func crash(_ position: Int, surviving: Int = 0) {
         let writes = replicas[position].writes
         for write in writes.prefix(surviving) { store(write, position) }
@@ -322,7 +322,7 @@ final class TestCluster {
 
     // MARK: - Disk
 
-    /// Completes the oldest write under way. False when there is none.
+    /// Completes the oldest write in flight. False when there is none.
     @discardableResult
     func sync(_ position: Int) -> Bool {
         guard !replicas[position].writes.isEmpty else { return false }
@@ -477,7 +477,7 @@ final class TestCluster {
         check(position)
     }
 
-    /// Hands a packet to its receiver, if that lives.
+    /// Delivers a packet if its receiver is running.
     func deliver(_ packet: Packet) {
         let position = self.position(packet.to)
         guard replicas[position].node != nil else {
@@ -506,7 +506,7 @@ final class TestCluster {
         check(position)
     }
 
-    /// Everything happens, in order, until nothing is left to happen. False when that takes too long.
+    /// Processes all pending work in order until the cluster is idle. Returns false if that takes too long.
     @discardableResult
     func stabilize(only: [NodeID]? = nil, limit: Int = 2000) -> Bool {
         for _ in 0..<limit {

@@ -73,7 +73,7 @@ struct CodecTests {
         }
     }
 
-    @Test("every message comes back as it was written")
+    @Test("every message round-trips")
     func roundTrip() throws {
         var random = Xoshiro256(seed: 11)
         for _ in 0..<2_000 {
@@ -144,7 +144,7 @@ struct CodecTests {
         #expect(address(1).description == "10.0.0.2:7946" && address(1) < address(2))
     }
 
-    @Test("another version of the protocol is refused and counted, and so is what cannot be read")
+    @Test("packets of another protocol version and malformed packets are rejected and counted")
     func refused() {
         var conversation = Conversation(members: 3)
         var bytes = encoded([.down(accusation(2, from: 3))], sender: 3)
@@ -158,7 +158,7 @@ struct CodecTests {
         #expect(conversation.node.counters.decodeErrors == 3 && conversation.state(2) == .alive)
         conversation.receive([UInt8](repeating: 1, count: 65_536), from: address(3))
         #expect(conversation.node.counters.droppedForBounds == 1)
-        // A count that the bytes do not bear out.
+        // A count that exceeds the remaining bytes.
         var writer = ByteWriter()
         SWIMPacket.writeHeader(sender: NodeID(3), to: &writer)
         writer.writeRaw([10, 0])
@@ -176,7 +176,7 @@ struct CodecTests {
         var conversation = Conversation(members: 6, settings: settings)
         var counters: [SWIMCounters] = []
         for round in 0..<20_000 {
-            // Mutated incarnations get ever higher, until nobody has anything to say: begin anew.
+            // Mutated incarnations keep growing until every message is stale, so start over.
             if round % 200 == 0 {
                 counters.append(conversation.node.counters)
                 conversation = Conversation(members: 6, settings: settings)

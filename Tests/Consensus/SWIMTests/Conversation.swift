@@ -40,7 +40,7 @@ func encoded(_ messages: [SWIMMessage], sender: Int) -> [UInt8] {
     return writer.bytes
 }
 
-/// `#expect` for a condition that mutates what it asks, which the macro cannot capture.
+/// `#expect` for a condition that calls a mutating method, which the macro cannot capture.
 func expect(_ condition: Bool, sourceLocation: SourceLocation = #_sourceLocation) {
     #expect(condition, sourceLocation: sourceLocation)
 }
@@ -48,7 +48,7 @@ func expect(_ condition: Bool, sourceLocation: SourceLocation = #_sourceLocation
 /// Node 1 and a test that plays all the others, whose ids and addresses are 2, 3, ...
 struct Conversation {
     struct Sent {
-        /// But for the status.
+        /// Without status messages.
         let messages: [SWIMMessage]
         let hints: MemberHints?
         let bytes: Int
@@ -65,7 +65,7 @@ struct Conversation {
     var replies: [(messages: [SWIMMessage], token: UInt64)] = []
     var events: [MemberEvent] = []
 
-    /// Starts with `members` live ones, of which everyone knows.
+    /// Starts with `members` live members that all know each other.
     init(members: Int = 1, settings: SWIMSettings = SWIMSettings(), incarnation: UInt64 = 1, seed: UInt64 = 1) {
         node = SWIMNode(
             metadata: metadata(1),
@@ -76,7 +76,7 @@ struct Conversation {
             now: .zero
         )
         for number in 2..<max(members + 1, 2) { hear([.alive(claim(number))], from: number) }
-        // Gossip of the beginning does not disturb the test.
+        // Keep the initial gossip from disturbing the test.
         clearQueue()
         forget()
     }
@@ -110,7 +110,7 @@ struct Conversation {
         collect()
     }
 
-    /// Ticks when the node wants it, up to `interval` from now. Pings are answered if `answering` is there.
+    /// Ticks at the node's deadlines for `interval`. Pings are answered if `answering` is true.
     mutating func pass(_ interval: Interval, answering: Bool = false) {
         let end = now + interval
         while node.nextDeadline <= end {
@@ -156,7 +156,7 @@ struct Conversation {
             #expect(packet.sender == node.id)
             return packet.messages
         } catch {
-            Issue.record("the node sent what cannot be read: \(error)")
+            Issue.record("the node sent a malformed packet: \(error)")
             return []
         }
     }

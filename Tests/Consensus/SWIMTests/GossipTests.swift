@@ -19,7 +19,7 @@ struct GossipTests {
         #expect(byTime.values.allSatisfy { $0 <= 3 } && byTime.values.contains(3))
     }
 
-    @Test("packets are filled and never longer than 1400 bytes; what was sent least goes first; the newest word counts")
+    @Test("packets are filled up to 1400 bytes, least-sent messages first, with the newest one about each member")
     func packing() throws {
         var conversation = Conversation(members: 4)
         let long = String(repeating: "x", count: 64)
@@ -49,11 +49,11 @@ struct GossipTests {
             if seen[claim.metadata.node.rawValue] == 1 { first.append(claim.metadata.node.rawValue) }
         }
         #expect(first.prefix(5) == [59, 58, 57, 56, 55])
-        // Each of them as often as a cluster of 54 wants it; the suspicion has replaced what was said about 10.
+        // Each is sent as often as a cluster of 54 requires. The suspicion has replaced the earlier message about 10.
         #expect((11..<60).allSatisfy { seen[UInt64($0)] == 8 } && seen[10] == nil)
     }
 
-    @Test("nothing new, no gossip: between probes there is silence")
+    @Test("without updates, nothing is sent between probes")
     func silence() {
         var conversation = Conversation(members: 5)
         conversation.pass(.seconds(20), answering: true)
@@ -63,7 +63,7 @@ struct GossipTests {
     }
 
     @Test(
-        "changed metadata is a new incarnation and gossiped at once; hints come with pings and acks, and are no event"
+        "new metadata raises the incarnation and is gossiped; hints travel with pings and acks and cause no event"
     )
     func updates() throws {
         var conversation = Conversation(members: 5)
@@ -91,7 +91,7 @@ struct GossipTests {
         #expect(conversation.node.member(NodeID(3))?.metadata.hints == hints && conversation.events.isEmpty)
         conversation.hear([.status(hints, digest: 0)], from: 9)
         #expect(conversation.node.member(NodeID(9)) == nil)
-        // What others still hold of this node's hints is no reason to refute.
+        // Outdated hints about this node need no refutation.
         var old = AliveClaim(conversation.node.me)
         old.metadata.connections = 5
         conversation.hear([.alive(old)], from: 3)
@@ -99,7 +99,7 @@ struct GossipTests {
     }
 
     @Test(
-        "a list that differs from all others for a while is repaired by push-pull, ever more rarely if that is in vain"
+        "a list that keeps differing from all others is repaired by push-pull, with backoff"
     )
     func repair() {
         func repairs(seconds: Int, digest: (Int, SWIMNode) -> UInt64) -> [Instant] {
@@ -129,7 +129,7 @@ struct GossipTests {
         #expect(solved.map { $0.nanoseconds / 1_000_000 } == [3_000, 53_000])
     }
 
-    @Test("push-pull every 30 s, twice as rarely from 33 members on, three times from 65 on")
+    @Test("push-pull runs every 30 s, every 60 s from 33 members, and every 90 s from 65")
     func pushPullInterval() {
         let settings = SWIMSettings()
         let seconds = [2, 32, 33, 64, 65, 128, 129].map {
@@ -146,7 +146,7 @@ struct GossipTests {
         #expect(conversation.node.counters.pushPulls == UInt64(pushPulls.count))
     }
 
-    @Test("joining: every seed, again with growing pauses, until a member is known; silent seeds now and then")
+    @Test("all seeds are retried with backoff until a member is known, and silent seeds occasionally after that")
     func join() {
         var conversation = Conversation()
         conversation.node.join([address(1), address(2), address(3), address(2)], now: conversation.now)
@@ -173,7 +173,7 @@ struct GossipTests {
         conversation.pass(.seconds(60), answering: true)
         let later = conversation.sent.filter { if case .pushPull? = $0.messages.first { true } else { false } }
         #expect(!later.contains { $0.to == address(2) })
-        // The only other member tries the silent seed as well: each interval one of them, on average, or more.
+        // The only other member also tries the silent seed. On average, at least one of the two does so per interval.
         #expect((6...14).contains(later.count { $0.to == address(3) }), "\(later.count)")
     }
 
@@ -195,7 +195,7 @@ struct GossipTests {
         #expect((25...80).contains(attempts), "\(attempts)")
     }
 
-    @Test("a member that has just gone down goes on getting gossip")
+    @Test("a member that has just gone down still receives gossip")
     func gossipToTheDead() {
         var conversation = Conversation(members: 3)
         conversation.hear([.down(accusation(2, from: 3))], from: 3)

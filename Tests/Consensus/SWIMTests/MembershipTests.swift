@@ -23,7 +23,7 @@ struct MembershipTests {
                     conversation.hear([.alive(claim(2, incarnation: 5)), message(before, 5)], from: 3)
                     #expect(conversation.state(2) == before)
                     conversation.hear([message(after, incarnation)], from: 3)
-                    // A failed member cannot fail again: only it can bring itself back first.
+                    // A failed member cannot fail again until it has announced that it is alive.
                     let isRevived = after == .alive || before.isLive || after == .left
                     let wins = incarnation == 5 ? after.rawValue > before.rawValue : incarnation > 5 && isRevived
                     let expected = wins ? after : before
@@ -33,7 +33,7 @@ struct MembershipTests {
         }
     }
 
-    @Test("joined, updated, suspected, recovered, down and left are told once each, in order, and gossiped")
+    @Test("joined, updated, suspected, recovered, down and left are reported once each, in order, and gossiped")
     func events() {
         var conversation = Conversation(members: 3)
         func names(_ events: [MemberEvent]) -> [String] { events.map { String("\($0)".prefix { $0 != "(" }) } }
@@ -62,7 +62,7 @@ struct MembershipTests {
         #expect(conversation.node.members.map(\.node) == [NodeID(1), NodeID(2), NodeID(3), NodeID(4)])
     }
 
-    @Test("Lifeguard: a suspicion is longest alone, and shorter along a logarithm with each confirmation")
+    @Test("Lifeguard: a suspicion's timeout shrinks logarithmically with each confirmation")
     func suspicionTimeout() {
         var settings = SWIMSettings()
         settings.downAfter = nil
@@ -71,7 +71,7 @@ struct MembershipTests {
         func suspicion(_ members: Int) -> Suspicion {
             Suspicion(accusation(2, from: 3), firstMissed: .zero, now: .zero, members: members, settings: settings)
         }
-        // 5 * log10(100) * 500 ms is the least, six times that the most; 3 confirmations are wanted.
+        // The minimum is 5 * log10(100) * 500 ms, and the maximum is six times that. It takes 3 confirmations.
         var running = suspicion(100)
         #expect(running.confirmations == 3)
         #expect(milliseconds(running) == 30_000)
@@ -84,7 +84,7 @@ struct MembershipTests {
         expect(running.confirm(by: NodeID(6)))
         #expect(milliseconds(running) == 5_000)
         expect(running.confirm(by: NodeID(7)) == false)
-        // Too few could confirm: at once the least.
+        // With too few members to confirm, the minimum applies from the start.
         #expect(suspicion(4).confirmations == 0 && milliseconds(suspicion(4)) == 2_500)
         #expect(suspicion(5).confirmations == 3)
         settings.downAfter = .milliseconds(5_000)
@@ -95,7 +95,7 @@ struct MembershipTests {
         }
     }
 
-    @Test("however many confirm, nobody is down before downAfter; unrefuted, it is down then")
+    @Test("a suspect that does not refute is down after downAfter, and no sooner however many members confirm")
     func downAfter() {
         var conversation = Conversation(members: 9)
         conversation.hear((4...9).map { .suspect(accusation(3, from: $0)) }, from: 4)
@@ -128,7 +128,7 @@ struct MembershipTests {
         #expect(conversation.state(3) == .alive)
     }
 
-    @Test("an accused node refutes with a higher incarnation and trusts itself less")
+    @Test("an accused node refutes with a higher incarnation and its local health worsens")
     func refutation() {
         for (message, expected): (SWIMMessage, UInt64) in [
             (.suspect(accusation(1, incarnation: 7, from: 3)), 8),
@@ -143,15 +143,15 @@ struct MembershipTests {
             #expect(conversation.node.healthScore == 1 && conversation.node.counters.refutations == 1)
             conversation.pass(.milliseconds(400))
             #expect(conversation.messages.contains(.alive(AliveClaim(conversation.node.me))))
-            // The past does not matter.
+            // An accusation of an older incarnation has no effect.
             conversation.hear([.suspect(accusation(1, incarnation: expected - 1, from: 3))], from: 3)
             #expect(conversation.node.me.incarnation == expected)
         }
-        // An alive of an earlier run with a higher incarnation.
+        // An alive message from an earlier run, with a higher incarnation.
         var conversation = Conversation(members: 3)
         conversation.hear([.alive(claim(1, incarnation: 30))], from: 2)
         #expect(conversation.node.me.incarnation == 31 && conversation.node.healthScore == 0)
-        // Somebody still holds what was refuted before: once more, in the ack, without a new incarnation.
+        // A member repeats a refuted accusation. The ack refutes it again, without a new incarnation.
         for message: SWIMMessage in [
             .suspect(accusation(1, incarnation: 5, from: 2)), .down(accusation(1, incarnation: 5, from: 2)),
         ] {
@@ -164,14 +164,14 @@ struct MembershipTests {
         }
     }
 
-    @Test("what nobody can top is not believed: incarnations have an end far below that of their type")
+    @Test("an incarnation too high to be refuted is rejected")
     func highestIncarnation() {
         var conversation = Conversation(members: 3)
         conversation.hear([.suspect(accusation(1, incarnation: .max, from: 3))], from: 3)
         #expect(conversation.node.counters.decodeErrors == 1 && conversation.node.me.incarnation == 1)
     }
 
-    @Test("leaving: members are told, pings are still answered, nothing said against it is refuted")
+    @Test("a leaving node notifies members and answers pings, but refutes no accusations")
     func leave() {
         var conversation = Conversation(members: 5)
         conversation.node.leave(now: conversation.now)
@@ -190,7 +190,7 @@ struct MembershipTests {
         #expect(alone.node.isLeft)
     }
 
-    @Test("two nodes with one identity: a conflict now and then, the first stays, nothing flaps")
+    @Test("two nodes with one identity cause periodic conflicts, and the first stays without flapping")
     func identityConflict() {
         var conversation = Conversation(members: 4)
         func conflicts() -> Int { conversation.events.count { if case .conflict = $0 { true } else { false } } }
@@ -213,19 +213,19 @@ struct MembershipTests {
             }
         )
 
-        // What is older than what is known is no conflict but a late message.
+        // An older incarnation is a late message, not a conflict.
         conversation.forget()
         conversation.hear([.alive(claim(3, incarnation: 9))], from: 3)
         conversation.hear([.alive(claim(3, incarnation: 8, at: 78))], from: 3)
         #expect(conversation.events.isEmpty)
 
-        // The first is down: the other place is taken.
+        // Once the first is down, the other address is accepted.
         conversation.hear([.down(accusation(2, incarnation: 50, from: 3))], from: 3)
         conversation.hear([.alive(claim(2, incarnation: 51, at: 77))], from: 77)
         #expect(conversation.state(2) == .alive && conversation.node.member(NodeID(2))?.address == address(77))
     }
 
-    @Test("the own identity at another address is a conflict and not a reason to outbid it")
+    @Test("a node's own identity at another address is a conflict, and does not raise its incarnation")
     func ownIdentityConflict() {
         var conversation = Conversation(members: 3)
         for incarnation in UInt64(1)...5 {
@@ -252,7 +252,7 @@ struct MembershipTests {
         conversation.forget()
         conversation.hear([.alive(claim(8, incarnation: 2, name: "n2"))], from: 8)
         #expect(conversation.events.isEmpty)
-        // Of a node that is gone the name is free.
+        // The name of a node that has left can be reused.
         conversation.hear([.left(node: NodeID(3), incarnation: 1), .alive(claim(9, name: "n3"))], from: 9)
         #expect(conversation.events.count == 2, "\(conversation.events)")
     }
@@ -282,13 +282,13 @@ struct MembershipTests {
             conversation.hear([.pingRequest(sequence: 1, target: NodeID(2), address: address(2))], from: 2)
         }
         #expect(conversation.node.relays.count == 6)
-        // Dead ones that come back find no room either.
+        // The limit also applies to dead members that come back.
         for number in 20..<40 { conversation.hear([.alive(claim(number))], from: 2) }
         conversation.hear([.alive(claim(8, incarnation: 2))], from: 8)
         #expect(conversation.state(8) == .down)
     }
 
-    @Test("down members are forgotten by all at about the same time, and do not come back by hearsay")
+    @Test("down members are forgotten by all at about the same time, and stale gossip does not revive them")
     func forgetting() {
         var settings = SWIMSettings()
         settings.deadRetention = .seconds(100)

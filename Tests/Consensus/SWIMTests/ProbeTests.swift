@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Probes")
 struct ProbeTests {
-    /// A probe that nobody has answered yet, its helpers asked.
+    /// An unanswered probe whose indirect pings have been requested.
     private func asking(_ conversation: inout Conversation) throws -> (sequence: UInt32, target: Int, helpers: [Int]) {
         let ping = try conversation.nextPing()
         conversation.pass(.milliseconds(250))
@@ -42,7 +42,7 @@ struct ProbeTests {
         #expect(conversation.events.isEmpty)
     }
 
-    @Test("a ping without answer asks three others and a stream; an ack by any of them saves the member")
+    @Test("an unanswered ping is retried through three members and a stream, and any ack is enough")
     func indirect() throws {
         for way in ["helper", "stream", "late"] {
             var conversation = Conversation(members: 6)
@@ -63,7 +63,7 @@ struct ProbeTests {
         }
     }
 
-    @Test("nobody answers: suspect; each missing nack makes the own health worse, received ones do not")
+    @Test("a failed probe raises a suspicion, and each missing nack worsens local health")
     func nacks() throws {
         for received in 0...3 {
             var conversation = Conversation(members: 6)
@@ -108,7 +108,7 @@ struct ProbeTests {
         #expect(conversation.node.healthScore == 7)
     }
 
-    @Test("a ping for another: the ack is passed on, a nack comes at four fifths of the timeout")
+    @Test("an indirect ping forwards the ack, or sends a nack at four fifths of the timeout")
     func relay() throws {
         for isAnswered in [true, false] {
             var conversation = Conversation(members: 4)
@@ -126,7 +126,7 @@ struct ProbeTests {
             #expect(!toRequester(conversation).contains(.nack(sequence: 99)))
             conversation.pass(.milliseconds(2))
             #expect(toRequester(conversation).contains(.nack(sequence: 99)) != isAnswered)
-            // The ack is still worth something when it comes after the nack.
+            // An ack still counts after the nack.
             if !isAnswered { conversation.hear([.ack(sequence: sequence)], from: 3) }
             #expect(toRequester(conversation).contains(.ack(sequence: 99)))
             conversation.pass(.seconds(1))
@@ -172,7 +172,7 @@ struct ProbeTests {
         #expect(conversation.messages.contains(.down(accusation(2, from: 1))))
     }
 
-    @Test("a late tick blames nobody: probes begin anew, suspicions run longer, the own health gets worse")
+    @Test("a late tick blames no member: probes restart, suspicions are extended, and local health worsens")
     func pause() throws {
         var conversation = Conversation(members: 5)
         conversation.hear([.suspect(accusation(5, from: 2))], from: 2)

@@ -4,14 +4,14 @@ import Primitives
 import SWIM
 import Testing
 
-/// What a node sends per second, in the mean of all nodes.
+/// Traffic per second, averaged over all nodes.
 private struct Traffic {
     let datagramBytes: Double
     let packets: Double
     let frameBytes: Double
     let mostDatagramBytes: Double
 
-    /// Runs the network for `interval` and looks at what that adds.
+    /// Runs the network for `interval` and measures the traffic.
     static func measure(_ network: VirtualNetwork, for interval: Interval, each step: (Interval, () -> Void)? = nil)
         -> Traffic
     {
@@ -51,7 +51,7 @@ struct ScaleTests {
             let network = settled(count, seed: 7)
             let rest = Traffic.measure(network, for: .seconds(60))
             var random = Xoshiro256(seed: 5)
-            // Every node has other hints each second.
+            // Every node's hints change each second.
             let busy = Traffic.measure(
                 network,
                 for: .seconds(60),
@@ -82,12 +82,12 @@ struct ScaleTests {
             // The same bounds whatever the size: two pings of 34 bytes and two acks of 26, more with larger numbers.
             #expect(rest.datagramBytes < 130 && rest.mostDatagramBytes < 150)
             #expect(busy.datagramBytes < 140 && busy.mostDatagramBytes < 160)
-            // Rare and proportional to the list: measured apart.
+            // Push-pulls are rare and proportional to the member list, so they are measured separately.
             #expect(rest.frameBytes < 20 * Double(count))
         }
     }
 
-    @Test("a hundred nodes agree after joining by one seed, and know of a death within a bound")
+    @Test("a hundred nodes converge after joining through one seed, and detect a failure in bounded time")
     func hundred() throws {
         let network = VirtualNetwork(100, seed: 3)
         network.loss = 1

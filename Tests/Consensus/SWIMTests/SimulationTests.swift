@@ -11,7 +11,7 @@ struct ClusterSimulationTests {
         return network
     }
 
-    /// All nodes know each other, and nothing of the beginning is still gossiped.
+    /// All nodes know each other, and the initial gossip has died down.
     private func settled(_ count: Int, seed: UInt64, settings: SWIMSettings = SWIMSettings()) -> VirtualNetwork {
         let network = cluster(count, seed: seed, settings: settings)
         expect(network.run(within: .seconds(60)) { network.allAgree() } != nil)
@@ -38,7 +38,7 @@ struct ClusterSimulationTests {
         #expect(slowest < .seconds(5))
     }
 
-    @Test("a node that leaves has left for everyone at once, and comes back under the same identity")
+    @Test("all nodes promptly see a node leave, and it can rejoin with the same identity")
     func leaveAndRejoin() {
         for seed in UInt64(1)...10 {
             let network = settled(5, seed: seed)
@@ -49,14 +49,14 @@ struct ClusterSimulationTests {
                 network.run(within: .seconds(2)) { (0...3).allSatisfy { network.state(of: 4, at: $0) == .left } } != nil
             )
             network.run(for: .seconds(20))
-            // A lower incarnation than the last: it finds out.
+            // It restarts with a lower incarnation, and has to find that out.
             network.start(4, seeds: [2], incarnation: 0)
             expect(network.run(within: .seconds(5)) { network.allAgree() } != nil)
             #expect(network.downs().isEmpty && network.suspicions() == 0)
         }
     }
 
-    @Test("a frozen node is down everywhere after about 5 s; it comes back when it goes on")
+    @Test("a frozen node is down everywhere after about 5 s; it comes back when it resumes")
     func freeze() throws {
         for seed in UInt64(1)...20 {
             let network = settled(5, seed: seed)
@@ -102,7 +102,7 @@ struct ClusterSimulationTests {
         }
     }
 
-    @Test("a node that only sends, or only receives, goes down once, takes nobody along, and comes back")
+    @Test("a node that only sends, or only receives, goes down once, affects no other node, and comes back")
     func deafOrMute() {
         for seed in UInt64(1)...10 {
             let network = settled(5, seed: seed)
@@ -139,7 +139,7 @@ struct ClusterSimulationTests {
         }
     }
 
-    @Test("two clusters whose seeds could not reach each other find together")
+    @Test("two clusters merge once their seeds can reach each other")
     func separateBeginnings() {
         for seed in UInt64(1)...10 {
             let network = VirtualNetwork(6, seed: seed)
@@ -164,7 +164,7 @@ struct ClusterSimulationTests {
             network.start(2, seeds: [0])
             expect(network.run(within: .seconds(5)) { network.allAgree() } != nil)
             #expect(network.node(0).member(NodeID(3))?.incarnation ?? 0 > 1)
-            // Gone for a shorter time than anyone notices.
+            // The outage is too short for any node to notice.
             network.kill(2)
             network.run(for: .milliseconds(300))
             network.start(2, seeds: [0])
@@ -172,7 +172,7 @@ struct ClusterSimulationTests {
         }
     }
 
-    @Test("any node answers for all: metadata at once, hints after two rounds of probes at the latest")
+    @Test("every node learns new metadata promptly, and hints within two probe rounds")
     func metadata() {
         for seed in UInt64(1)...10 {
             let network = settled(9, seed: seed)
@@ -202,7 +202,7 @@ struct ClusterSimulationTests {
         }
     }
 
-    @Test("random faults together, then quiet: all agree again and the same seed gives the same run")
+    @Test("nodes converge after random faults, and the same seed gives the same run")
     func swarm() {
         func run(_ seed: UInt64) -> (VirtualNetwork, Bool) {
             var random = Xoshiro256(seed: seed)

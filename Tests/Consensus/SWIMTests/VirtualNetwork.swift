@@ -1,10 +1,10 @@
 import Primitives
 import SWIM
 
-/// Nodes on a network of one thread and virtual time: datagrams that are lost, delayed, overtaken and repeated, streams
-/// that are slow or fail, cuts in one direction, partitions, processes that freeze. The seed decides everything.
+/// Nodes on a single-threaded network in virtual time. Datagrams are lost, delayed, reordered and duplicated, streams
+/// are slow or fail, links break one way or both, and processes freeze. The seed determines everything.
 ///
-/// A node is known by its place, from 0; its `NodeID` is one more.
+/// A node is identified by its zero-based position. Its `NodeID` is one higher.
 final class VirtualNetwork {
     struct Observation {
         let at: Instant
@@ -25,7 +25,7 @@ final class VirtualNetwork {
         let at: Instant
         let order: UInt64
         let place: Int
-        /// What reaches a process after it was restarted was meant for the old one.
+        /// Identifies the run of the process, so that a restarted one does not get input meant for its predecessor.
         let life: Int
         let payload: Payload
 
@@ -51,7 +51,7 @@ final class VirtualNetwork {
     /// Datagrams that arrive twice, in percent.
     var repeats: UInt64 = 0
     var delay: ClosedRange<UInt64> = 100...2_000  // microseconds
-    /// Microseconds that a node needs before it looks at what has come; its timers are on time.
+    /// Microseconds by which a node's input is delayed. Its timers are on time.
     var slowness: [Int: ClosedRange<UInt64>] = [:]
     let connectTimeout = Interval.seconds(1)
     private(set) var now = Instant.zero
@@ -194,7 +194,7 @@ final class VirtualNetwork {
         now = end
     }
 
-    /// How long it took until `condition` held, looked at every 10 ms; nil when it did not hold in time.
+    /// How long it took until `condition` held, checked every 10 ms; nil when it did not hold in time.
     func run(within limit: Interval, until condition: () -> Bool) -> Interval? {
         let begin = now
         while now - begin < limit {
@@ -245,7 +245,7 @@ final class VirtualNetwork {
         case .datagram(let bytes, let from): receive(bytes, from, .datagram)
         case .request(let bytes, let asker, let token):
             receive(bytes, addresses[asker], .stream, token)
-            // Whoever asks notices that the connection was closed without an answer.
+            // The requester sees the connection close without an answer.
             if openStreams[token] != nil { fail(token, asker: asker, after: someDelay()) }
         case .answer(let bytes, let from): receive(bytes, from, .stream)
         case .streamFailed(let address): enter(place) { $0.streamFailed(to: address, now: now) }
@@ -313,7 +313,7 @@ final class VirtualNetwork {
         schedule(now + interval, asker, .streamFailed(stream.answerer))
     }
 
-    // MARK: - The order of things
+    // MARK: - Event queue
 
     private func schedule(_ at: Instant, _ place: Int, _ payload: Payload) {
         let life = processes[place].life
@@ -343,7 +343,7 @@ final class VirtualNetwork {
     }
 }
 
-// MARK: - Questions
+// MARK: - Queries
 
 extension Interval {
     static func + (a: Interval, b: Interval) -> Interval { Interval(nanoseconds: a.nanoseconds &+ b.nanoseconds) }

@@ -35,7 +35,7 @@ struct CheckTests {
         #expect(disk.bytes(of: file) == content)
     }
 
-    @Test("a torn tail is told apart, keeps all before it, and repair cuts it")
+    @Test("a torn tail is distinguished from damage, and repair truncates nothing else")
     func tornTail() throws {
         let disk = SimulatedDisk()
         let (store, _) = try openStore(disk)
@@ -66,7 +66,7 @@ struct CheckTests {
         let sample = try DamageTests.sample()
         for file in sample.files where !file.hasSuffix("spare") {
             let disk = sample.fork()
-            // Behind the head of each kind of file, in what carries data.
+            // Flip a data bit after the header of each kind of file.
             disk.flipBit(of: file, byte: file.hasSuffix(".wal") ? 64 + 50 : 70)
             let report = try LogCheck.run(disk: disk, directory: dataDirectory)
             #expect(!report.isClean, "\(file)")

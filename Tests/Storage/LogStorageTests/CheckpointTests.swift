@@ -17,7 +17,7 @@ import Testing
         return store
     }
 
-    @Test("a checkpoint outlives what the log does next, and another log adopts it")
+    @Test("a checkpoint is unaffected by later changes, and another log can adopt it")
     func adopt() throws {
         let disk = SimulatedDisk()
         let store = try Self.source(disk)
@@ -32,7 +32,7 @@ import Testing
         let (other, _) = try Store.open(disk: disk, directory: "other", settings: smallSettings(), seed: 9)
         try other.adopt(group: group(1), incarnation: row.incarnation, from: "copy")
         #expect(try other.readAll(group(1)) == sampleEntries(group(1), 1...100))
-        // The new cluster goes on behind the cut.
+        // The new cluster continues after the cut.
         let next = Entry(term: 9, index: 91, data: [1])
         try other.append([LogItem(group: group(1), hardState: HardState(term: 9, commit: 91), entries: [next])])
         try other.close()
@@ -42,7 +42,7 @@ import Testing
         #expect(try again.readAll(group(1)) == sampleEntries(group(1), 1...90) + [next])
     }
 
-    @Test("a group that is too young for a snapshot is adopted with its log")
+    @Test("a group without a snapshot is adopted with its log")
     func young() throws {
         let disk = SimulatedDisk()
         let (store, _) = try openStore(disk)

@@ -5,10 +5,10 @@ import OwnThread
 import Primitives
 import Testing
 
-/// What retention has dropped leaves the disk.
+/// Entries that retention has dropped are erased from the disk.
 @Suite("Cleaning", .ownThread(nice: 5))
 struct CleaningTests {
-    /// Bytes that packing leaves as they are.
+    /// Bytes that compression leaves unchanged.
     private func secret(_ index: LogIndex) -> [UInt8] { CodecTests.noise(64, seed: 1000 + index) }
 
     private func append(_ store: Store, _ indices: ClosedRange<LogIndex>) throws {
@@ -43,7 +43,7 @@ struct CleaningTests {
     }
 
     @Test(
-        "an entry that was dropped is in no file any more, though nothing more is written",
+        "a dropped entry disappears from all files, even if the log is idle",
         arguments: [9, 10, 11] as [LogIndex]
     )
     func idle(floor: LogIndex) throws {
@@ -57,7 +57,7 @@ struct CleaningTests {
         try store.settle()
         #expect(found(disk, 1...10) == Array(floor..<11))
         #expect(try store.readAll(group(1)).map(\.index) == Array(floor..<11))
-        // And then there is an end of it.
+        // After that, the disk stays idle.
         let operations = disk.operations
         try store.clean()
         try store.settle()
@@ -71,7 +71,7 @@ struct CleaningTests {
         #expect(recovery.report.damages.isEmpty)
     }
 
-    @Test("a crash at any step of a cleaning costs nothing that is retained, whatever is cleaned and written later")
+    @Test("a crash at any step of cleaning loses no retained entry, whatever is cleaned and written later")
     func crashes() throws {
         var step = 0
         var isOver = false
@@ -93,7 +93,7 @@ struct CleaningTests {
             } catch is StorageError {}
             disk.faults.powerOffAt = nil
             disk.crash(keeping: .everything)
-            // It is cleaned again before anything else is written, and makes the same files.
+            // Cleaning again before any other write creates the same files.
             let (second, _) = try openStore(disk, seed: 2)
             try second.clean()
             try second.settle()
@@ -112,7 +112,7 @@ struct CleaningTests {
         #expect(step > 5)
     }
 
-    @Test("what was dropped leaves segments that begin before it, and write-ahead files that were used before")
+    @Test("dropped entries are erased from partly retained segments and from recycled write-ahead files")
     func used() throws {
         let disk = SimulatedDisk()
         let (store, _) = try openStore(disk)

@@ -51,7 +51,7 @@ struct CodecTests {
         }
     }
 
-    @Test("LZ4 makes text smaller and gives it back whole")
+    @Test("LZ4 compresses text and restores it exactly")
     func lz4RoundTrip() throws {
         var packed: [UInt8] = [1, 2, 3]
         let length = try #require(CodecTests.text.withUnsafeBytes { LZ4.append($0, to: &packed) })
@@ -67,7 +67,7 @@ struct CodecTests {
         #expect(plain == CodecTests.text)
     }
 
-    @Test("what does not gain is not packed")
+    @Test("data is not compressed unless that saves space")
     func lz4Gain() {
         var output: [UInt8] = [9]
         #expect(CodecTests.noise(20_000).withUnsafeBytes { LZ4.append($0, to: &output) } == nil)
@@ -88,7 +88,7 @@ struct CodecTests {
         }
     }
 
-    @Test("a record reads back as it was written, packed or not", arguments: [true, false])
+    @Test("a record round-trips, compressed or not", arguments: [true, false])
     func recordRoundTrip(packing: Bool) throws {
         let record = CodecTests.record(CodecTests.items, packing: packing)
         #expect(CodecTests.decode(record) == CodecTests.items)
@@ -101,7 +101,7 @@ struct CodecTests {
         #expect(groups == [group(1), group(2), group(7)])
     }
 
-    @Test("a record of another file life or another place is not read")
+    @Test("a record with another salt or LSN is rejected")
     func recordIdentity() {
         var encoder = RecordEncoder()
         encoder.add(CodecTests.items[0], entries: CodecTests.items[0].entries[...])
@@ -128,7 +128,7 @@ struct CodecTests {
         }
     }
 
-    /// Changes bytes at random, cuts, and repeats parts: what a decoder may be handed.
+    /// Randomly changes, truncates and repeats bytes, as input for a decoder.
     static func mutate(_ bytes: [UInt8], _ random: inout Xoshiro256) -> [UInt8] {
         var mutated = bytes
         for _ in 0..<(1 + random.below(4)) {
@@ -189,7 +189,7 @@ struct CodecTests {
         }
     }
 
-    @Test("entries behind valid checksums but with hostile fields never trap")
+    @Test("entries with valid checksums but hostile fields never trap")
     func hostileFields() {
         var random = Xoshiro256(seed: 99)
         for _ in 0..<3000 {
@@ -295,7 +295,7 @@ struct CodecTests {
         #expect(plain.isEmpty)
     }
 
-    @Test("a later version is named, not skipped")
+    @Test("a later format version is reported, not skipped")
     func laterVersions() {
         var encoder = RecordEncoder()
         encoder.finish(type: .mark, salt: 1, lsn: 2, durable: 1)

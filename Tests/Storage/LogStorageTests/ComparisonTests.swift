@@ -48,7 +48,7 @@ struct ComparisonTests {
         #expect(comparison.lines(["a", "b", "c"]).first == "group \(group(3)): b and c DIFFER, from entry 31 on")
     }
 
-    @Test("what was never committed may differ, and is told apart")
+    @Test("uncommitted entries may differ, and are reported separately")
     func tail() throws {
         let comparison = LogComparison([try log(40, commit: 30), try log(40, commit: 40, changed: 31)])
         #expect(comparison.isEqual)

@@ -101,7 +101,7 @@ struct CrashModel: Sendable {
     }
 }
 
-/// A seeded life of a store, as Raft and the broker lead it.
+/// A seeded sequence of operations on a store, like those of Raft and the broker.
 struct Workload {
     var random: Xoshiro256
     var model: CrashModel
@@ -189,7 +189,7 @@ struct Workload {
     private mutating func snapshot(_ store: Store, _ publish: (CrashModel) -> Void) throws {
         let group = anyGroup()
         guard let log = model.current[group], !log.isDiscarded, log.last > 2 else { return }
-        // Raft takes snapshots of what is committed, which is durable here in this single-node life.
+        // Raft takes snapshots only of committed entries. On a single node, these are durable.
         try store.sync()
         model.synced()
         publish(model)

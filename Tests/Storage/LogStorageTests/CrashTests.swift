@@ -59,7 +59,7 @@ struct CrashTests {
         }
     }
 
-    /// Opens, checks, goes on, and crashes again: a cut tail must stay cut, and what is appended behind it must stay.
+    /// Opens, checks, appends and crashes again. A truncated tail must not come back, and later appends must survive.
     static func verifyAndGoOn(_ disk: SimulatedDisk, _ model: CrashModel, seed: UInt64, _ label: String) throws {
         do {
             let (store, recovery) = try openStore(disk, seed: seed)
@@ -99,7 +99,7 @@ struct CrashTests {
             let (store, recovery) = try openStore(disk, seed: seed &* 100 &+ UInt64(life))
             let refusal = try workload.model.refusal(of: recovery, store)
             try #require(refusal == nil, "seed \(seed), life \(life): \(refusal ?? "")")
-            // Go on from what was found.
+            // Continue from the recovered state.
             try workload.adopt(recovery, store)
             for _ in 0..<40 { try workload.step(store) { _ in } }
             disk.crash(keeping: CrashTests.survivals(seed &+ UInt64(life))[life % 4])

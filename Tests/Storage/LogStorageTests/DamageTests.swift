@@ -43,13 +43,13 @@ struct DamageTests {
         return disk
     }
 
-    /// Everything that is returned is right, and what cannot be returned is announced.
+    /// Checks that all returned data is correct, and that all missing data is reported.
     static func verify(_ disk: SimulatedDisk, _ label: String) throws {
         let (store, recovery) = try openStore(disk, seed: 2)
         for number in UInt32(1)...2 {
             let group = group(number)
             guard let replica = recovery.replica(number) else {
-                #expect(!recovery.report.damages.isEmpty, "\(label): a group is gone without a word")
+                #expect(!recovery.report.damages.isEmpty, "\(label): a group was silently lost")
                 continue
             }
             if !replica.isFaulty {
@@ -70,12 +70,12 @@ struct DamageTests {
                     #expect(entry == sampleEntry(group, entry.index, term: (entry.index - 1) / 20 + 1), "\(label)")
                 }
             } catch StorageError.corrupt {
-                // Announced: neither wrong bytes nor a silent end.
+                // The damage was reported, instead of returning wrong bytes or silently ending the log.
             }
         }
     }
 
-    @Test("a flipped bit anywhere never gives wrong entries and never cuts what was acknowledged")
+    @Test("a flipped bit never yields wrong entries or truncates acknowledged ones")
     func flippedBits() throws {
         let sample = try DamageTests.sample()
         for file in sample.files where !file.hasSuffix("spare") {
@@ -88,7 +88,7 @@ struct DamageTests {
         }
     }
 
-    @Test("a lost, empty, zeroed or cut file is announced, never taken for a torn tail")
+    @Test("a missing, empty, zeroed or truncated file is reported, never mistaken for a torn tail")
     func lostFiles() throws {
         let sample = try DamageTests.sample()
         for file in sample.files where !file.hasSuffix("spare") && !file.contains(".snap") {
@@ -101,7 +101,7 @@ struct DamageTests {
                 case 2: disk.tamper(file) { $0 = [UInt8](repeating: 0, count: $0.count) }
                 default: disk.tamper(file) { $0.removeLast($0.count - min($0.count, 60)) }
                 }
-                // Nothing on the node says that the newest write-ahead file, in which nothing was appended, was there.
+                // If the newest write-ahead file has no appends, nothing else on the node shows that it existed.
                 let label = "\(file) of \(size) bytes, change \(change)"
                 let isLastFile = file == sample.files.last { $0.hasSuffix(".wal") }
                 if change == 0, isLastFile { continue }
@@ -113,12 +113,12 @@ struct DamageTests {
         }
     }
 
-    @Test("damage to a record concerns the groups in it, and outlives restarts until it is repaired")
+    @Test("a damaged record affects the groups in it, across restarts, until they are repaired")
     func faultySticks() throws {
         let disk = try DamageTests.sample()
         let file = try #require(disk.files.last { $0.hasSuffix(".wal") })
         let bytes = try #require(disk.bytes(of: file))
-        // The second record: the first batch behind the checkpoint, which is of one group.
+        // The second record is the first batch after the checkpoint, and has only one group.
         let offset = try bytes.withUnsafeBytes { raw -> Int in
             guard case .valid(let checkpoint) = RecordHeader.decode(raw, at: WALFileHeader.size) else {
                 throw DecodeError.truncated
@@ -157,7 +157,7 @@ struct DamageTests {
         #expect(recovery.replica(repaired.rawValue)?.lastIndex == 70)
     }
 
-    @Test("a torn record above the durable position is cut, below it the groups are faulty")
+    @Test("a torn record is truncated above the durable position, and makes its groups faulty below it")
     func tornOrCorrupt() throws {
         let disk = SimulatedDisk()
         let (store, _) = try openStore(disk)
@@ -185,7 +185,7 @@ struct DamageTests {
         #expect(second.report.tornTail == nil && !second.report.damages.isEmpty)
     }
 
-    @Test("records of a recycled file's earlier life are never read")
+    @Test("old records in a recycled file are never read")
     func recycledFiles() throws {
         let disk = SimulatedDisk()
         var settings = smallSettings()
@@ -209,7 +209,7 @@ struct DamageTests {
         }
     }
 
-    @Test("a write covers the page that it begins, so that nothing has to be read from a recycled file")
+    @Test("a write fills each page that it starts, so that nothing has to be read from a recycled file")
     func wholePages() throws {
         let disk = SimulatedDisk()
         var settings = smallSettings()
@@ -236,7 +236,7 @@ struct DamageTests {
         #expect(Store.restOfPage(from: 8184, to: 8200, capacity: 9000) == 800)
     }
 
-    @Test("a corrupt newest snapshot gives way to the one before while the log covers the difference")
+    @Test("recovery falls back from a corrupt snapshot to the previous one if the log covers the difference")
     func corruptSnapshot() throws {
         let sample = try DamageTests.sample()
         let newest = try #require(sample.files.last { $0.contains("/1.0/") && $0.hasSuffix(".snap") })
@@ -246,7 +246,7 @@ struct DamageTests {
         #expect(recovery.replica(1)?.isFaulty == false)
         #expect(recovery.report.damages.map(\.kind) == [.snapshot])
         #expect(try store.newestSnapshot(group: group(1))?.descriptor.index == 10)
-        // Not even a damaged file is removed on suspicion.
+        // The damaged file is kept.
         #expect(sample.files.contains(newest))
         try store.close()
 

@@ -37,7 +37,7 @@ import Testing
         for (queue, model) in copies { #expect(queue.elementsEqual(model)) }
     }
 
-    @Test("the first entries end with the one that reaches the size, or at the limit", arguments: [0, 700, 1030])
+    @Test("a prefix ends with the entry that reaches the byte limit, or at the count limit", arguments: [0, 700, 1030])
     func first(removed: Int) {
         var queue = EntryQueue()
         queue.append(contentsOf: entries(1..<4001, bytes: 84))

@@ -9,7 +9,7 @@ import Testing
 
 @Suite("Full and failing disks", .ownThread(nice: 5))
 struct FullDiskTests {
-    @Test("a full disk acknowledges nothing that is not there, serves reads, and goes on when space returns")
+    @Test("on a full disk, the log acknowledges only stored data, serves reads, and resumes once there is space")
     func fullDisk() throws {
         let disk = SimulatedDisk()
         let (store, _) = try openStore(disk)
@@ -135,7 +135,7 @@ struct FullDiskTests {
             }
         }
         #expect(isPoisoned { try store.sync() })
-        // The disk would say yes now, to data that it has dropped.
+        // Another sync would now succeed, although the disk has dropped the data.
         #expect(isPoisoned { try store.sync() })
         #expect(isPoisoned { try store.append([LogItem(group: group(1), entries: sampleEntries(group(1), 7...8))]) })
         #expect(isPoisoned { try store.writeMeta("node", [1]) })
@@ -173,8 +173,8 @@ struct FullDiskTests {
         #expect(recovery.report.damages.isEmpty)
     }
 
-    /// A store on a disk one of whose syncs finds no room, as where blocks are found for data only when it is written
-    /// back (quotas, NFS, copy-on-write). Appends are tried again, as the broker does. Returns what was acknowledged.
+    /// Runs a store on a disk that reports being full during a sync, as with delayed allocation (quotas, NFS,
+    /// copy-on-write). Appends are retried, as in the broker. Returns what was acknowledged.
     private func live(_ store: Store, _ disk: SimulatedDisk, rounds: Int) throws -> (last: LogIndex, refused: Int) {
         var acknowledged: LogIndex = 0
         var refused = 0
@@ -185,7 +185,7 @@ struct FullDiskTests {
                 try store.append([
                     LogItem(group: group(1), hardState: HardState(term: 1, commit: first), entries: entries)
                 ])
-                // Of others, some of which were answered before their sync.
+                // Entries of another group, some of which are acknowledged before their sync.
                 let next = store.retained(group: group(2)).lastIndex + 1
                 if next <= round + 1 {
                     let missed = next...LogIndex(round + 1)
@@ -201,7 +201,7 @@ struct FullDiskTests {
         return (acknowledged, refused)
     }
 
-    @Test("a sync that finds the disk full refuses for the moment and loses nothing, now or later", arguments: 0..<60)
+    @Test("a sync that finds the disk full fails temporarily and loses nothing, now or later", arguments: 0..<60)
     func fullAtSync(number: Int) throws {
         let disk = SimulatedDisk()
         let (store, _) = try openStore(disk)
@@ -209,7 +209,7 @@ struct FullDiskTests {
         disk.faults.syncError = ENOSPC
         let (last, refused) = try live(store, disk, rounds: 40)
         #expect(disk.faults.failSyncAfter == nil && refused <= 1)
-        #expect(last >= 39 * 3, "it goes on by itself")
+        #expect(last >= 39 * 3, "it recovers on its own")
         #expect(try store.readAll(group(1)).count == Int(last))
         disk.crash(keeping: number % 2 == 0 ? .nothing : .anySectors(seed: UInt64(number)))
         let (_, recovery) = try openStore(disk, seed: 2)
@@ -220,7 +220,7 @@ struct FullDiskTests {
     }
 
     @Test(
-        "what such a sync was to write is not trusted by the next one: a power cut between them takes no more than that"
+        "data of a sync that found the disk full is written again, and a power cut in between loses nothing else"
     )
     func cutBetweenSyncs() throws {
         let disk = SimulatedDisk()
@@ -249,7 +249,7 @@ struct FullDiskTests {
         #expect(try again.readAll(group(1)).map(\.term) == [1, 1, 2, 2, 2, 2])
     }
 
-    @Test("a replica that cannot be replaced, because the sync finds the disk full, stays as it was, and can be later")
+    @Test("a replica is unchanged if the sync of its replacement finds the disk full, and can be replaced later")
     func installOnFullDisk() throws {
         let disk = SimulatedDisk()
         let (store, _) = try openStore(disk)
@@ -263,7 +263,7 @@ struct FullDiskTests {
                 entries: []
             )
         }
-        // The last sync of those that it takes is the one of its record.
+        // The last sync of the installation is that of its write-ahead record.
         let before = store.statistics.syncs
         for number in 0..<20 where store.retained(group: group(1)).lastIndex == 9 {
             disk.faults.failSyncAfter = number
@@ -282,7 +282,7 @@ struct FullDiskTests {
         #expect(try openStore(disk, seed: 3).recovery.replica(1)?.snapshot?.index == 20)
     }
 
-    @Test("a file system without fallocate, or a sandbox that refuses it, reserves a file's room by writing zeros")
+    @Test("where fallocate is unsupported or forbidden, space is reserved by writing zeros")
     func reserving() throws {
         let directory = try TemporaryDirectory()
         let path = directory.path + "/file"
@@ -299,9 +299,9 @@ struct FullDiskTests {
         #expect(stat(path, &information) == 0 && information.st_blocks * 512 >= 200_000)
     }
 
-    @Test("a directory that cannot be synced, as on some network file systems, is no failure; a missing one is")
+    @Test("a directory that cannot be synced, as on some network file systems, is not an error; a missing one is")
     func directorySync() throws {
-        // The file system of processes answers EINVAL, as those do.
+        // procfs returns EINVAL, like those file systems.
         try PosixDisk().synchronizeDirectory("/proc")
         #expect(throws: DiskError.self) { try PosixDisk().synchronizeDirectory("/proc/there-is-none") }
     }

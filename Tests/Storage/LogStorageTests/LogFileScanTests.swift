@@ -44,7 +44,7 @@ import Testing
         #expect(try Self.read(file, scan, step: step) == (isSnapshot ? 1_080_000 : 120_000))
     }
 
-    @Test("a flipped bit and a missing end are found wherever they are", arguments: [false, true])
+    @Test("a flipped bit or a truncation is detected at any position", arguments: [false, true])
     func damaged(isSnapshot: Bool) {
         let (file, scan) = Self.file(isSnapshot: isSnapshot, bytes: 40_000)
         for place in file.indices {

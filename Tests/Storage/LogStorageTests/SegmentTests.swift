@@ -101,7 +101,7 @@ struct SegmentTests {
         )
     }
 
-    @Test("a replaced tail is not missed when the file in which it began is gone", arguments: [false, true])
+    @Test("a replaced tail is not reported missing once its first file is gone", arguments: [false, true])
     func replacedTail(hasSnapshot: Bool) throws {
         let disk = SimulatedDisk()
         let (store, _) = try openStore(disk)
@@ -109,7 +109,7 @@ struct SegmentTests {
             let next = store.retained(group: group(1)).lastIndex + 1
             try store.append([LogItem(group: group(1), entries: [sampleEntry(group(1), next)])])
         }
-        // The second file begins with the entry `split`, and replaces from before it on.
+        // The second file starts with entry `split`, and then replaces entries from an earlier index on.
         let split = store.retained(group: group(1)).lastIndex
         try store.append([LogItem(group: group(1), entries: sampleEntries(group(1), (split + 1)...(split + 3)))])
         let replaced = sampleEntries(group(1), (split - 1)...(split + 1), term: 2)
@@ -213,7 +213,7 @@ struct SegmentTests {
         #expect(try store.dropLog(group: group(1), below: 250) <= 61)
     }
 
-    @Test("segments that outlive their removal in a crash are not counted on, whatever the next drop names")
+    @Test("segments that reappear after a crash are not relied on, whatever is dropped next")
     func droppedComesBack() throws {
         let disk = SimulatedDisk()
         let (store, _) = try openStore(disk)
@@ -282,7 +282,7 @@ struct SegmentTests {
         #expect(try again.readAll(group(1)).count == 171)
     }
 
-    @Test("a snapshot ahead of the log begins the log anew behind it")
+    @Test("a snapshot ahead of the log restarts the log after it")
     func snapshotAhead() throws {
         let disk = SimulatedDisk()
         let (store, _) = try openStore(disk)
@@ -310,7 +310,7 @@ struct SegmentTests {
         try store.close()
         let (again, recovery) = try openStore(disk, seed: 2)
         #expect(recovery.replica(1)?.lastIndex == 0 && recovery.replica(1)?.hardState.term == 8)
-        #expect(recovery.replica(1)?.isFaulty == true, "it must not vote before a leader has filled it")
+        #expect(recovery.replica(1)?.isFaulty == true, "it must not vote before a leader has rebuilt it")
         #expect(recovery.replica(1)?.isRemoved == true, "nobody counts on it")
         #expect(again.hardState(group: group(1))?.term == 8)
         try again.append([LogItem(group: group(1), entries: sampleEntries(group(1), 1...3, term: 9))])
@@ -362,7 +362,7 @@ struct SegmentTests {
         _ = try openStore(disk)
     }
 
-    @Test("text takes less room on disk than it has bytes")
+    @Test("text is compressed on disk")
     func compression() throws {
         let disk = SimulatedDisk()
         var settings = smallSettings()

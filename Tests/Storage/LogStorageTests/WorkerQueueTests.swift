@@ -4,7 +4,7 @@ import LogStorage
 import Testing
 
 @Suite struct WorkerQueueTests {
-    @Test("jobs run one after the other, also those that come after a pause", .timeLimit(.minutes(1)))
+    @Test("jobs run serially, even after the queue was idle", .timeLimit(.minutes(1)))
     func order() async throws {
         let (queue, done) = (WorkerQueue(), Done())
         for round in 1...3 {

@@ -69,7 +69,7 @@ struct WriterTests {
         }
     }
 
-    @Test("entries that are written within the call are in the log when it returns, in order with submitted ones")
+    @Test("inline writes are in the log on return, in order with submitted ones")
     func writesWithinTheCall() async throws {
         let directory = try TemporaryDirectory()
         let (store, _) = try LogStore.open(
@@ -85,7 +85,7 @@ struct WriterTests {
         #expect(!writer.writeAtOnce(entry(1), of: group(1), sync: .always), "a sync takes time")
         let huge = Entry(term: 1, index: 1, data: Array(repeating: 0, count: LogWriter.bytesAtOnce))
         #expect(!writer.writeAtOnce(huge, of: group(1), sync: .never))
-        // More than one file has room for, so that some of them need the other way.
+        // More than fit in one file, so that some have to be submitted instead.
         let last: LogIndex = 2000
         let submitted = Shared(Lock(0))
         var commit: LogIndex = 0
@@ -104,7 +104,7 @@ struct WriterTests {
             writer.read(group: group(1), from: 1, upTo: last, maxBytes: 1 << 30, completion: done)
         }
         #expect(entries == (1...last).map(entry))
-        #expect(submitted.value.withLock { $0 } < 400, "most were written within the call")
+        #expect(submitted.value.withLock { $0 } < 400, "most were written inline")
         writer.stop()
         #expect(!writer.writeAtOnce(entry(last + 1), of: group(1), sync: .never))
         let (again, recovery) = try LogStore.open(disk: PosixDisk(), directory: directory.path, seed: 2)
@@ -194,7 +194,7 @@ struct WriterTests {
         }
     }
 
-    @Test("a snapshot of many megabytes, which is written in pieces, is on the disk as it was")
+    @Test("a multi-megabyte snapshot that is written in pieces reads back unchanged")
     func longSnapshot() throws {
         let directory = try TemporaryDirectory()
         let (store, _) = try LogStore.open(disk: PosixDisk(), directory: directory.path, seed: 1)
@@ -224,7 +224,7 @@ struct WriterTests {
         try store.close()
     }
 
-    @Test("two processes cannot have one directory")
+    @Test("two processes cannot share a directory")
     func locking() throws {
         let directory = try TemporaryDirectory()
         let (store, _) = try LogStore.open(disk: PosixDisk(), directory: directory.path, seed: 1)
@@ -232,7 +232,7 @@ struct WriterTests {
             try LogStore.open(disk: PosixDisk(), directory: directory.path, seed: 1)
         }
         try store.close()
-        // A process that another test is just starting has the descriptor, and with it the lock, until its exec.
+        // A child process of another test may hold the descriptor, and with it the lock, until it calls exec.
         var reopened: LogStore<PosixDisk>?
         for _ in 0..<3000 where reopened == nil {
             reopened = try? LogStore.open(disk: PosixDisk(), directory: directory.path, seed: 1).store
@@ -242,7 +242,7 @@ struct WriterTests {
         try again.close()
     }
 
-    @Test("a submission that is refused, or finds the disk full, fails alone and at once")
+    @Test("a submission that is refused or finds the disk full fails immediately, without affecting others")
     func refusals() async throws {
         let disk = SimulatedDisk()
         let (store, _) = try openStore(disk)
@@ -303,7 +303,7 @@ struct WriterTests {
         #expect(reports.value.withLock { $0 } == 1)
     }
 
-    @Test("what asks for no sync is written before submit returns when nobody is before it, and else in its turn")
+    @Test("an append without a sync is written before submit returns if the writer is idle, and queued otherwise")
     func atOnce() async throws {
         let disk = SimulatedDisk()
         let (store, _) = try openStore(disk)
@@ -311,7 +311,7 @@ struct WriterTests {
         func item(_ index: LogIndex, bytes: Int = 10) -> LogItem {
             LogItem(group: group(1), entries: [Entry(term: 1, index: index, data: [UInt8](repeating: 1, count: bytes))])
         }
-        // The first makes the file: the writer's work.
+        // The first append creates the file, on the writer's thread.
         try await WriterTests.answer { done in writer.submit([item(1)], sync: .always, completion: done) }
         let order = Shared(Lock<[LogIndex]>([]))
         func submit(_ index: LogIndex, _ policy: SyncPolicy, bytes: Int = 10) {
@@ -323,7 +323,7 @@ struct WriterTests {
         var next: LogIndex = 2
         let atOnces = Shared(Lock(0))
         for _ in 0..<20 {
-            // The writer is idle but for the notes that it makes when it has been idle for a while.
+            // The writer is idle, apart from occasionally recording the durable position.
             try await Task.sleep(for: .milliseconds(5))
             let caller = pthread_self()
             writer.submit([item(next)], sync: next % 2 == 0 ? .everysecond : .never) { [index = next] result in
@@ -334,7 +334,7 @@ struct WriterTests {
             next += 1
         }
         #expect(atOnces.value.withLock { $0 } >= 15)
-        // Behind a sync, or too large, it is queued; the order is that of submission.
+        // An append that follows a sync or is too large is queued, in submission order.
         for _ in 0..<200 {
             submit(next, SyncPolicy.allCases[Int(next % 3)], bytes: next % 7 == 0 ? LogWriter.bytesAtOnce + 1 : 10)
             next += 1
@@ -351,7 +351,7 @@ struct WriterTests {
         let (store, _) = try openStore(disk)
         let writer = LogWriter(store: store, onFailure: { Issue.record("\($0)") })
         let before = store.statistics.syncs
-        // Asked on the thread that wrote it, before anybody can have synced.
+        // Read on the thread that did the write, before any sync can have run.
         let atAcknowledgement: LogStatistics = try await WriterTests.answer { done in
             let items = [LogItem(group: group(1), entries: [sampleEntry(group(1), 1)])]
             writer.submit(items, sync: .everysecond) { result in done(result.map { store.statistics }) }
@@ -366,7 +366,7 @@ struct WriterTests {
         writer.stop()
     }
 
-    @Test("the sync of everysec ends a file that is nearly full, so that no append has to wait for the next one")
+    @Test("the everysec sync rotates a nearly full file, so that no append has to wait for the next one")
     func nextFile() async throws {
         let disk = SimulatedDisk()
         let (store, _) = try openStore(disk)
@@ -393,7 +393,7 @@ struct WriterTests {
         #expect(try openStore(disk, seed: 4).recovery.replica(1)?.lastIndex == index)
     }
 
-    @Test("while the sync of everysec waits for a slow disk, callers go on writing, and the next sync covers it")
+    @Test("callers keep writing during a slow everysec sync, and the next sync covers their writes")
     func besideSync() async throws {
         enum Disk { case quick, slow, waiting }
         let disk = SimulatedDisk()
@@ -422,7 +422,7 @@ struct WriterTests {
         for _ in 0..<10_000 where state.value.withLock({ $0 == .slow }) { try await Task.sleep(for: .milliseconds(1)) }
         try #require(state.value.withLock { $0 == .waiting })
         for index in LogIndex(3)...19 { #expect(try await write(index, .everysecond).syncs == before) }
-        // After a second, appends wait, and it shows for how long.
+        // After a second, appends block, and their waiting time is reported.
         try await Task.sleep(for: .milliseconds(1050))
         async let late = write(20, .everysecond)
         for _ in 0..<10_000 where writer.oldestUnsyncedAge() == .zero { try await Task.sleep(for: .milliseconds(1)) }
@@ -438,7 +438,7 @@ struct WriterTests {
     }
 }
 
-/// A reference to something that only moves by reference.
+/// A box that lets a noncopyable value be shared.
 final class Shared<Value: ~Copyable & Sendable>: Sendable {
     let value: Value
 

@@ -9,9 +9,9 @@ import SystemOpenSSL
 /// Runs a `SWIMNode` with sockets and a clock: encrypted datagrams over UDP, encrypted frames over TCP on the same
 /// port, and the keyring for both.
 ///
-/// Datagrams are used for probes and news. Streams are used for larger messages, and for probes whose datagrams were
-/// not answered. A network that drops UDP therefore costs time, but no member is declared down because of it. Each
-/// connection serves one exchange.
+/// Datagrams are used for probes and membership updates. Streams are used for larger messages, and for probes whose
+/// datagrams were not answered. A network that drops UDP therefore costs time, but no member is declared down because
+/// of it. Each connection serves one exchange.
 ///
 /// Everything except `init`, `start`, `stop`, `keyring` and `change` must be called on the shard's loop. The closures
 /// are called there, too.
@@ -46,8 +46,8 @@ package final class Gossip: @unchecked Sendable {
     private var dialled: [GossipStream] = []
     /// The number of connections that are being established.
     private var dialling = 0
-    /// Addresses whose streams have failed. The node is told at the next tick, so that an immediate retry cannot become
-    /// an endless loop.
+    /// Addresses whose streams have failed. The node is notified at the next tick, so that an immediate retry cannot
+    /// become an endless loop.
     private var failures: [GossipAddress] = []
     private var lastStream: UInt64 = 0
     private var isDraining = false
@@ -58,9 +58,9 @@ package final class Gossip: @unchecked Sendable {
     private var isResolving = false
     private var nextJoin = Instant.zero
     private var joinPause: Interval
-    /// Since when these seeds are tried.
+    /// When the node started trying these seeds.
     private var joinStart = Instant.zero
-    /// The seeds that the log has named, each with the reason.
+    /// The silent seeds that have been logged, each with the reason.
     package private(set) var silentSeeds: [String] = []
 
     private var isChangingKeys = false
@@ -96,7 +96,7 @@ package final class Gossip: @unchecked Sendable {
         joinPause = settings.minJoinPause
     }
 
-    // MARK: Life
+    // MARK: Lifecycle
 
     /// Opens the sockets and starts the node's clock. Throws if one of the sockets cannot be bound. Also starts the
     /// shard's ticker if it is not running. Must not be called on the loop.
@@ -154,7 +154,7 @@ package final class Gossip: @unchecked Sendable {
         }
     }
 
-    /// Closes all sockets. There are no events after it returns. Other members are not told; call `leave` for that.
+    /// Closes all sockets. There are no events after it returns. Other members are not notified; call `leave` for that.
     package func stop() async {
         let listener = try? await shard.loop.submit { () -> Listener? in
             self.isStopped = true
@@ -177,7 +177,7 @@ package final class Gossip: @unchecked Sendable {
         joinStart = MonotonicClock.now()
     }
 
-    /// Tells the other members that this node leaves. Wait for `node.isLeft` before calling `stop`.
+    /// Announces that this node is leaving. Wait for `node.isLeft` before calling `stop`.
     package func leave() {
         seeds = []
         node.leave(now: MonotonicClock.now())
@@ -248,7 +248,7 @@ package final class Gossip: @unchecked Sendable {
             guard address != own, !living.contains(address), !strangers.contains(address) else { continue }
             strangers.append(address)
         }
-        // The node retries known addresses by itself. Telling it again would reset its pauses.
+        // The node retries known addresses on its own. Passing them again would reset its backoff.
         if strangers != handedOver {
             handedOver = strangers
             node.join(strangers, now: now)
@@ -264,11 +264,11 @@ package final class Gossip: @unchecked Sendable {
         if now - joinStart >= settings.seedTimeout { nameSilentSeeds(resolved) }
     }
 
-    /// Logs which seeds are not members, when there are others than before. A member that is down was named already.
+    /// Logs the seeds that are not members, whenever that list changes. Members that are down have been logged already.
     private func nameSilentSeeds(_ resolved: [(GossipSeed, [SocketAddress])]) {
         let known = node.members.map(\.address) + [node.me.address]
         let silent = resolved.compactMap { seed, addresses -> String? in
-            if addresses.isEmpty { return "\(seed.description): the name is unknown" }
+            if addresses.isEmpty { return "\(seed.description): unknown host" }
             let isKnown = addresses.contains { GossipAddress($0).map { known.contains($0) } ?? false }
             return isKnown ? nil : "\(seed.description): no answer"
         }
@@ -276,12 +276,12 @@ package final class Gossip: @unchecked Sendable {
         silentSeeds = silent
         guard !silent.isEmpty else { return }
         logger.warning(
-            "no gossip from some addresses: is each one right, with the gossip_port of a node that runs?",
+            "no gossip from some addresses: check that each has the host and gossip_port of a running node",
             metadata: ["addresses": "\(silent.joined(separator: "; "))"]
         )
     }
 
-    // MARK: What the node wants
+    // MARK: Sending
 
     private func drain() {
         guard !isDraining else { return }
@@ -305,8 +305,8 @@ package final class Gossip: @unchecked Sendable {
         do throws(AES256GCMError) {
             return try seal.seal(message, for: transport)
         } catch {
-            // The cipher has failed because of memory or policy, and gossip cannot do without it.
-            logger.error("a gossip message cannot be sealed", metadata: ["reason": "\(error)"])
+            // The cipher is out of memory or forbidden by policy, and gossip is never sent unencrypted.
+            logger.error("cannot encrypt a gossip message", metadata: ["reason": "\(error)"])
             return nil
         }
     }
@@ -382,7 +382,7 @@ package final class Gossip: @unchecked Sendable {
         failures.append(address)
     }
 
-    // MARK: What arrives
+    // MARK: Receiving
 
     private func receive(_ bytes: UnsafeRawBufferPointer, from socketAddress: SocketAddress) {
         guard !isStopped else { return }
@@ -462,11 +462,11 @@ package final class Gossip: @unchecked Sendable {
         return stream
     }
 
-    // MARK: Keys
+    // MARK: Keyring
 
     /// The node's keys. The first one encrypts. Must not be called on the loop.
     package func keyring() async -> GossipKeyring {
-        // This only fails if the loop has ended, and then the keyring does not change any more.
+        // This fails only after the loop has stopped, when the keyring can no longer change.
         (try? await shard.loop.submit { self.seal.keyring }.get()) ?? seal.keyring
     }
 

@@ -84,18 +84,18 @@ package enum KeyringError: Error, Equatable, CustomStringConvertible {
         case .keyLength(let count): "a key of \(count) bytes; must be \(GossipKey.byteCount)"
         case .notHexadecimal: "a key must be \(2 * GossipKey.byteCount) hexadecimal digits"
         case .notAFingerprint: "a key's fingerprint must be 8 hexadecimal digits"
-        case .empty: "a keyring without a key"
-        case .full: "the keyring has \(GossipKeyring.capacity) keys, which is all that it may have: remove one first"
-        case .sameFingerprint(let fingerprint): "another key has the fingerprint \(fingerprint): draw a new one"
+        case .empty: "the keyring is empty"
+        case .full: "the keyring already has the maximum of \(GossipKeyring.capacity) keys: remove one first"
+        case .sameFingerprint(let fingerprint): "another key has the fingerprint \(fingerprint): generate a new key"
         case .unknown(let fingerprint): "no key \(fingerprint) is installed here"
-        case .isPrimary(let fingerprint): "key \(fingerprint) is the one that encrypts: use another one first"
-        case .damaged(let error): "the keyring's file is damaged: \(error)"
+        case .isPrimary(let fingerprint): "key \(fingerprint) is in use for encryption: switch to another key first"
+        case .damaged(let error): "the keyring file is damaged: \(error)"
         case .openSSL(let error): error.description
         }
     }
 }
 
-/// The keys of the gossip. The first one encrypts, and all of them decrypt. A key can therefore be replaced without
+/// The gossip keys. The first one encrypts, and all of them decrypt. A key can therefore be rotated without
 /// interruption, as in memberlist: install the new key on every node, then use it on every node, then remove the old
 /// one from every node.
 package struct GossipKeyring: Equatable, Sendable {

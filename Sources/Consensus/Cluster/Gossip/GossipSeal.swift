@@ -32,7 +32,7 @@ package enum GossipRefusal: String, Error, CaseIterable, Sendable {
 ///   known.
 /// - An ack only counts for the probe with its number, while that probe is pending.
 /// - A probe or a push-pull is answered once more, to the address that it came from, with about as many bytes.
-/// - A member's load and placement epoch may be outdated for a second. They only influence where new clients go.
+/// - A member's load and placement version may be outdated for a second. They only influence where new clients go.
 /// - A member that was forgotten may be listed until it is found to be down.
 ///
 /// A replay window for each sender would have to survive restarts, and is therefore not used.

@@ -36,7 +36,7 @@ package struct GossipSeed: Equatable, Sendable {
 }
 
 extension GossipAddress {
-    /// Returns nil if this is no IP address. An IPv4-mapped IPv6 address becomes an IPv4 address.
+    /// Returns nil if this is not an IP address. An IPv4-mapped IPv6 address becomes an IPv4 address.
     package init?(_ address: SocketAddress) {
         guard var host = address.ipAddress, let port = address.port.flatMap({ UInt16(exactly: $0) }) else { return nil }
         if host.hasPrefix("::ffff:"), host.contains(".") { host.removeFirst("::ffff:".count) }

@@ -7,7 +7,7 @@ import SWIM
 /// or without an answer before that.
 ///
 /// A frame is a little-endian u32 length, followed by a packet of `GossipSeal`. Its content is not used before it was
-/// decrypted, and the connection is closed as soon as the first bytes show that the sender is no member.
+/// decrypted, and the connection is closed as soon as the first bytes show that the sender is not a member.
 ///
 /// Must only be used on the gossip's loop.
 final class GossipStream: ByteStreamHandler {
@@ -78,7 +78,7 @@ final class GossipStream: ByteStreamHandler {
             let isBounded = (GossipSeal.overhead...gossip.settings.maxFrame + GossipSeal.overhead).contains(length)
             guard isBounded else { throw .malformed }
             let size = length + GossipStream.prefixBytes
-            // Do not wait for the rest of the frame if the sender is no member.
+            // Do not wait for the rest of the frame if the sender is not a member.
             _ = try gossip.seal.key(of: UnsafeRawBufferPointer(rebasing: frame[GossipStream.prefixBytes...]))
             guard frame.count >= size else {
                 stream.bytesNeeded = size

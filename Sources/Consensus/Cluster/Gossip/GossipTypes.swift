@@ -1,6 +1,6 @@
 import Primitives
 
-/// Limits and times of the gossip's sockets. `SWIMSettings` has those of the protocol.
+/// Limits and timeouts of the gossip's sockets. `SWIMSettings` has those of the protocol.
 package struct GossipSettings: Sendable {
     /// The port of seeds that do not specify one.
     package var defaultPort = 7947
@@ -20,7 +20,7 @@ package struct GossipSettings: Sendable {
     /// While other members are alive, seeds that are not among them are tried at this interval. The parts of a cluster
     /// that was split for a long time therefore find each other.
     package var reseedInterval = Interval.seconds(30)
-    /// Seeds that have not answered for so long are named in the log.
+    /// Seeds that have not answered for this long are logged.
     package var seedTimeout = Interval.seconds(10)
     /// Maximum number of log messages about rejected packets per second.
     package var refusalLinesPerSecond = 10
@@ -78,8 +78,8 @@ package enum GossipError: Error, Equatable, CustomStringConvertible {
         switch self {
         case .address(let text): "'\(text)' is not an address like 192.0.2.1:7947 or [2001:db8::1]:7947"
         case .stopped: "the node is stopping"
-        case .busy: "another change of the keyring is under way: try again"
-        case .notKept(let reason): "the keyring could not be written and is as it was: \(reason)"
+        case .busy: "another keyring change is in progress: try again"
+        case .notKept(let reason): "the keyring could not be written and is unchanged: \(reason)"
         case .keyring(let error): error.description
         }
     }

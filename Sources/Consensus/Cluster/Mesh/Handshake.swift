@@ -43,11 +43,11 @@ package struct Hello: Equatable, Sendable {
 ///                                            ←   proof, or refusal
 ///       ready, or refusal                    →
 ///
-/// If both hellos say that they understand marks (`MeshWitness`), each side sends the other's last mark once it has
-/// checked the other's proof, just before its own last frame.
+/// If both hellos say that they understand watermarks (`MeshWitness`), each side sends the other's last watermark once
+/// it has checked the other's proof, just before its own last frame.
 ///
 /// A proof is an HMAC-SHA256 with the cluster's secret over the sender's role and the exact bytes of both hellos. The
-/// nonces make every proof unique, the role keeps a proof from being sent back to its maker, and the hellos
+/// nonces make every proof unique, the role keeps a proof from being reflected back to its sender, and the hellos
 /// authenticate the names.
 ///
 /// Without TLS, the link is neither encrypted nor authenticated after the handshake, so the network between the nodes
@@ -66,7 +66,7 @@ package enum HandshakeFrame: Equatable, Sendable {
     case proof([UInt8])
     case ready
     case refusal(String)
-    /// What the sender remembers of the receiver.
+    /// The receiver's last watermark, as the sender remembers it.
     case mark([UInt8])
 
     /// Appends the frame with its prefix.

@@ -18,7 +18,7 @@ package final class Mesh: @unchecked Sendable {
     private struct PeerState {
         var peer: MeshPeer
         var isGone = false
-        /// When to end the link to a node that has left the cluster.
+        /// When to close the link to a node that has left the cluster.
         var endsAt = Instant.zero
         var link: MeshLink?
         var isDialling = false
@@ -37,7 +37,7 @@ package final class Mesh: @unchecked Sendable {
     private let dismiss: (Hello) -> String?
     private let onEvent: (MeshEvent) -> Void
     let witness: (any MeshWitness)?
-    /// What `tell` was given last.
+    /// The watermark that this node announced last.
     private var ownMark: [UInt8] = []
 
     private var peers: [PeerState]
@@ -49,24 +49,23 @@ package final class Mesh: @unchecked Sendable {
     private var isStopped = false
     /// The time of the last tick, which is precise enough for intervals of seconds.
     private(set) var now = Instant.zero
-    /// Silence of peers only counts from this time on, because this loop was blocked before and could not receive
-    /// anything.
+    /// Peer silence is measured from this time, because until then the loop was blocked and could not receive anything.
     private var listeningSince = Instant.zero
     private var random: Xoshiro256
     private var refusalBudget = Mesh.refusalsPerSecond
     private var refusalRefill = Instant.zero
 
     private static let refusalsPerSecond = 10
-    /// From then on, this node dials all others. Nil: only those with a larger name.
+    /// When this node starts dialling all peers. If nil, it dials only those with a larger name.
     private var dialsAllFrom: Instant?
-    /// The time that the others have to dial first.
+    /// How long the other nodes get to dial first.
     private static let courtesy = Interval.milliseconds(300)
 
-    /// The bit of `Hello.features` with which a node says that it dials all others.
+    /// Set in `Hello.features` by a node that dials all peers.
     package static let asking: UInt64 = 1 << 8
-    /// The bit with which a node says that it may dial out of turn, only to hear whether it was dismissed.
+    /// Set by a node that may dial out of turn, only to find out whether it was removed by force.
     private static let inquiring: UInt64 = 1 << 10
-    /// From then on, this node does so. Nil: never.
+    /// When this node starts dialling out of turn. If nil, it never does.
     private var inquiresFrom: Instant?
     private static let outOfTurn = "the smaller name dials"
 
@@ -80,8 +79,8 @@ package final class Mesh: @unchecked Sendable {
     ///   - peers: the other nodes. An element with this node's own name is ignored.
     ///   - admit: called with the hello of a peer that has proven that it knows the secret. Returns a reason to refuse
     ///     it, or nil. May be called more than once per link.
-    ///   - dismiss: returns the reason if the cluster has given up this peer for good. It outranks all other refusals.
-    ///   - witness: keeps the marks of other nodes, and judges what they have kept of this one.
+    ///   - dismiss: returns the reason if the cluster has removed this peer by force. It overrides all other refusals.
+    ///   - witness: stores the watermarks of other nodes, and checks the ones that they have stored for this node.
     ///   - onEvent: called with all events, in order. It may call `send`, but not `stop`.
     package init(
         shard: Shard,
@@ -112,7 +111,7 @@ package final class Mesh: @unchecked Sendable {
         random = Xoshiro256(seed: system.next())
     }
 
-    // MARK: Life
+    // MARK: Lifecycle
 
     /// Starts to listen and to dial, and returns the bound port. Throws if the address cannot be bound. Also starts the
     /// shard's ticker if it is not running. Must not be called on the loop.
@@ -178,7 +177,7 @@ package final class Mesh: @unchecked Sendable {
         }
     }
 
-    /// Replaces the list of other nodes. Dials new nodes or waits for them, and ends links to missing nodes after
+    /// Replaces the list of other nodes. Dials new nodes or waits for them, and closes links to missing nodes after
     /// `settings.farewell`. Must be called on the shard's loop.
     package func setPeers(_ list: [MeshPeer]) {
         let list = list.filter { $0.name != identity.name }
@@ -206,15 +205,15 @@ package final class Mesh: @unchecked Sendable {
 
     /// Changes what this node says about itself in the handshakes of new links. Must be called on the shard's loop.
     ///
-    /// - Parameter dialsAll: this node waits for others that may not know it, or know another address of it. It also
-    ///   dials those that would normally dial it, a moment later.
+    /// - Parameter dialsAll: this node waits for others that may not know it, or have an outdated address for it. It
+    ///   also dials those that would normally dial it, a moment later.
     package func introduce(_ features: UInt64, dialsAll: Bool) {
         identity.features = features
         dialsAllFrom = dialsAll ? dialsAllFrom ?? MonotonicClock.now() + Mesh.courtesy : nil
     }
 
-    /// Also dials the peers that should dial this node, as long as they never have. A peer that has dismissed this node
-    /// would not dial it, and says so when it is asked. Must be called on the shard's loop.
+    /// Also dials the peers that should dial this node but never have. A peer that has removed this node by force would
+    /// not dial it, but reports the removal when dialled. Must be called on the shard's loop.
     package func inquire(after delay: Interval) { inquiresFrom = MonotonicClock.now() + delay }
 
     /// Changes the certificates for new links. Must be called on the shard's loop.
@@ -241,7 +240,7 @@ package final class Mesh: @unchecked Sendable {
         return true
     }
 
-    /// Gives this node's mark to the witnesses of all peers, also of those that get a link later.
+    /// Sends this node's watermark to the witnesses of all peers, including those that connect later.
     package func tell(_ mark: [UInt8]) {
         guard mark != ownMark else { return }
         ownMark = mark
@@ -270,7 +269,7 @@ package final class Mesh: @unchecked Sendable {
         shard.setNeeds(.flush)
     }
 
-    /// Sends what is queued. The end of the turn does so anyway.
+    /// Sends the queued messages now, instead of at the end of the turn.
     package func flush() {
         // A failed write may end a link, and the handler of that event may add other links to the list.
         var index = 0
@@ -304,7 +303,7 @@ package final class Mesh: @unchecked Sendable {
     private func mayDial(_ index: Int) -> Bool {
         guard peers[index].peer.port != 0 else { return false }
         if isDialler(to: peers[index].peer.name) || dialsAllFrom ?? .distantFuture <= now { return true }
-        // A node that dials all others hears of a dismissal anyway.
+        // A node that dials all peers learns of its removal anyway.
         return dialsAllFrom == nil && peers[index].statistics.connects == 0 && inquiresFrom ?? .distantFuture <= now
     }
 
@@ -373,7 +372,7 @@ package final class Mesh: @unchecked Sendable {
         peers[index].nextDial = MonotonicClock.now() + Interval(nanoseconds: part)
     }
 
-    // MARK: Verdicts
+    // MARK: Admission
 
     func makeHello() -> Hello? {
         guard let nonce = try? SecureRandom.bytes(count: Hello.nonceBytes) else { return nil }
@@ -404,7 +403,7 @@ package final class Mesh: @unchecked Sendable {
         if hello.node == identity.node {
             return "identity \(hello.node) is this node's own: a data directory was copied"
         }
-        // Who waits for this node gets an answer, even if this node cannot dial it.
+        // A peer that is waiting for this node gets an answer, even if this node cannot dial it.
         if link.role == .acceptor && isDialler(to: hello.name) && hello.features & Mesh.asking == 0
             && dismiss(hello) == nil
         {
@@ -434,7 +433,7 @@ package final class Mesh: @unchecked Sendable {
         return peerIndex(named: hello.name) == nil ? "no node '\(hello.name)' is known here" : nil
     }
 
-    // MARK: Turns of a link's life
+    // MARK: Link events
 
     func linkEstablished(_ link: MeshLink) {
         guard let index = link.expected else { return }
@@ -477,7 +476,7 @@ package final class Mesh: @unchecked Sendable {
         }
         refusalBudget -= 1
         logger.warning("handshake refused", metadata: ["address": "\(link.address)", "reason": "\(reason)"])
-        // What a dismissed node holds against this one must not stop it.
+        // A refusal by a node that was removed by force must not stop this node.
         let isVoid = link.peer.flatMap(dismiss).map { $0 != reason } ?? false
         onEvent(.refused(address: link.address, reason: reason, isStranger: link.isStranger || isVoid))
     }

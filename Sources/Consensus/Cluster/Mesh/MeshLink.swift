@@ -21,7 +21,7 @@ final class MeshLink: ByteStreamHandler {
     let stream: ByteStream
     /// The dialled peer's name, or the address of an accepted connection. Used for reasons and logs.
     let address: String
-    /// The peer's index in the mesh's table. For an accepted connection, nil before `established`.
+    /// The peer's index in the mesh's list. For an accepted connection, nil before `established`.
     private(set) var expected: Int?
     private(set) var state = State.awaitingHello
     /// The peer's hello. Its content is checked, but not proven before `established`.
@@ -48,12 +48,12 @@ final class MeshLink: ByteStreamHandler {
     private var plainNeeded = 1
     private var ownHello: [UInt8] = []
     private var peerHello: [UInt8] = []
-    /// What the peer remembers of this node. Not proven before its proof.
+    /// This node's watermark as the peer remembers it. Not trusted until the peer has sent its proof.
     private var knownMark: [UInt8] = []
     private var output = ByteWriter()
     private var isListed = false
     /// Upper bound for the queued bytes: the size of the stream's queue at the last flush, and everything written since
-    /// then. Only misses output that the stream has gathered with that of others, and that the kernel did not accept.
+    /// then. It leaves out only output that was batched with that of other streams and that the kernel did not accept.
     private var queueBound = 0
     /// Messages that wait until the stream's queue is nearly empty.
     private(set) var bulk = BulkLane()
@@ -70,12 +70,12 @@ final class MeshLink: ByteStreamHandler {
     }
 
     var name: String { peer?.name ?? address }
-    /// The peer's process. Only of an established link.
+    /// The peer's process. Valid only on an established link.
     var process: DuplicateCheck.Process {
         DuplicateCheck.Process(name: name, node: node, incarnation: peer?.incarnation ?? 0)
     }
 
-    /// Nil unless both sides understand marks.
+    /// Nil unless both sides understand watermarks.
     private var witness: (any MeshWitness)? { (peer?.features ?? 0) & MarkFrame.feature == 0 ? nil : mesh.witness }
 
     // MARK: Handshake
@@ -311,7 +311,7 @@ final class MeshLink: ByteStreamHandler {
         return true
     }
 
-    /// Queues this node's mark, if the peer understands it.
+    /// Queues this node's watermark, if the peer supports watermarks.
     func send(mark: [UInt8]) {
         guard state == .established, witness != nil else { return }
         MarkFrame.encode(mark, into: &output)
@@ -369,7 +369,7 @@ final class MeshLink: ByteStreamHandler {
     }
 
     /// Passes bulk messages to the stream while little is queued there (up to `MeshSettings.bulkAhead`, the stream's
-    /// high-water mark), but only a limited amount per turn of the loop. The stream reports when it has room again.
+    /// high-water mark), but only a limited amount per turn of the loop. The stream reports when it is writable again.
     func feedBulk() {
         isFeeding = false
         guard state == .established else { return }

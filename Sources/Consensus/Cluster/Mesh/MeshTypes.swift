@@ -10,9 +10,9 @@ package struct MeshIdentity: Sendable {
     package var name: String
     /// The identity in the node's data directory.
     package var node: NodeID
-    /// Increases with every start of the node. The upper half is the number of the start, and the lower half is random,
-    /// so that two processes that began with copies of one directory differ. Programs of feature level 2 and below have
-    /// only the number, in the lower half.
+    /// Increases with every start of the node. The upper half counts the starts, and the lower half is random, so that
+    /// two processes started from clones of one directory differ. Versions up to feature level 2 send only the count,
+    /// in the lower half.
     package var incarnation: UInt64
     /// The secret that all nodes of the cluster share. It is never sent.
     package var secret: [UInt8]
@@ -69,7 +69,7 @@ package enum MeshEvent: Sendable {
     case refused(address: String, reason: String, isStranger: Bool)
 }
 
-/// Limits and times of the mesh.
+/// Limits and timeouts of the mesh.
 package struct MeshSettings: Sendable {
     /// Maximum size of a frame in bytes, in both directions. Must be the same on all nodes.
     package var maxFrame = PeerFrame.defaultLimit
@@ -94,13 +94,14 @@ package struct MeshSettings: Sendable {
     /// TCP retransmits less and less often, and could take minutes to notice that the network works again. Only useful
     /// if peers send keepalives. nil turns this off.
     package var maxSilence: Interval?
-    /// If a peer was heard within this time, its link is not replaced by that of a newer process with the same name.
+    /// If a peer has sent a message within this time, its link is not replaced by that of a newer process with the same
+    /// name.
     package var aliveWithin = Interval.seconds(1)
     /// How long the link to a node is kept after the node was removed from the cluster. The node learns of its removal
     /// over this link, and serves its clients until they have moved. Should be as long as its drain may take.
     package var farewell = Interval.seconds(35)
 
-    /// The certificates. If set, all links use TLS, and peers without a certificate of the same authorities are
+    /// The certificates for mTLS. If set, all links use TLS, and peers without a certificate from a trusted CA are
     /// refused. If nil, no link uses TLS.
     package var tls: TLSContext?
 

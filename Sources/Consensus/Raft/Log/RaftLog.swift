@@ -7,7 +7,8 @@ import Primitives
 ///     firstIndex - 1 <= applied <= applying <= commit <= lastIndex
 ///     stable <= handed <= lastIndex
 ///
-/// Retained entries below `memoryFirst` are only on disk. Entries at or below `commit` never change.
+/// After `restore`, `applied` lags behind `firstIndex - 1` until the snapshot is applied. Retained entries below
+/// `memoryFirst` are only on disk. Entries at or below `commit` never change.
 package struct RaftLog: Sendable {
     /// The first retained entry, or `lastIndex + 1` if the log is empty.
     package private(set) var firstIndex: LogIndex
@@ -158,9 +159,9 @@ package struct RaftLog: Sendable {
         lastIndex = entry.index
     }
 
-    /// Appends an entry that is already durable, committed and applied. Nothing before it may be under way.
+    /// Appends an entry that is already durable, committed and applied. Nothing before it may be in flight.
     mutating func appendApplied(_ entry: Entry) {
-        assert(applied == lastIndex && stable == lastIndex, "earlier entries are under way")
+        assert(applied == lastIndex && stable == lastIndex, "earlier entries are in flight")
         append(entry)
         handed = lastIndex
         stable = lastIndex
@@ -217,7 +218,7 @@ package struct RaftLog: Sendable {
     /// ahead of the log.
     package var appliableEnd: LogIndex { min(commit, stable) }
 
-    /// True if the entries that may be applied have so many bytes in memory.
+    /// Whether at least `bytes` of entries are in memory and ready to be applied.
     func hasBacklog(of bytes: Int) -> Bool {
         var (left, index) = (bytes, max(applying + 1, memoryFirst))
         while left > 0, index <= appliableEnd {
@@ -274,12 +275,12 @@ package struct RaftLog: Sendable {
         return bytes
     }
 
-    /// The most entries that are removed from memory at once. A write-ahead file has several hundred thousand small
-    /// ones. To free them together takes a few tenths of a second, for which all clients would wait.
+    /// Maximum number of entries that are evicted in one step. A write-ahead file can hold several hundred thousand
+    /// small ones, and freeing them all together would stall every client for a few tenths of a second.
     package static let evictedTogether = 1024
 
-    /// Removes durable, committed entries up to `index` from memory: the first at once, and the others with each call
-    /// of `evictMore`. Their terms are kept.
+    /// Removes durable, committed entries up to `index` from memory: one batch now, and the rest through `evictMore`.
+    /// Their terms are kept.
     package mutating func evict(upTo index: LogIndex) {
         evictable = max(evictable, min(index, stable, commit))
         evictMore(atMost: RaftLog.evictedTogether)

@@ -1,10 +1,10 @@
 import Primitives
 
-/// A leader's right to answer reads without asking (Raft thesis, 6.4.1).
+/// A leader's right to answer reads without contacting a quorum (Raft thesis, 6.4.1).
 ///
-/// Whoever confirms a ReadIndex round gives a `LeasePromise`. Once a quorum has, nobody else can be elected until the
-/// promises have ended. The leader counts from before it asked, and the voters from after they were asked, so it does
-/// not matter how long messages take or whether a process is paused. Only the speeds of monotonic clocks matter.
+/// Each voter that confirms a ReadIndex round gives a `LeasePromise`. Once a quorum has, no other leader can be elected
+/// until the promises expire. The lease starts before the round is sent, and each promise after it is received, so
+/// message delays and process pauses do not matter. Only the rates of the monotonic clocks do.
 struct ReadLease: Sendable {
     private let length: Interval
     private var end = Instant.zero
@@ -16,7 +16,7 @@ struct ReadLease: Sendable {
 
     func isHeld(at now: Instant) -> Bool { now < end }
 
-    /// True if half of the lease is over, and no round is on its way.
+    /// True if half of the lease is over, and no round is in flight.
     func needsRenewal(at now: Instant) -> Bool { (end - now) * 2 < length && !isRenewing(at: now) }
 
     private func isRenewing(at now: Instant) -> Bool { renewal.map { now - $0.began < length } ?? false }
@@ -35,11 +35,12 @@ struct ReadLease: Sendable {
 }
 
 /// A voter's side of a `ReadLease`: for a short time, its vote helps nobody to become leader, not even itself. Unlike
-/// the vote lease, the promise holds whatever the voter hears of the leader.
+/// the vote lease, the promise holds even if the leader appears to be dead.
 struct LeasePromise: Sendable {
     private enum State {
         case ended
-        /// The time that the replica knows may be from before the leader asked, so the promise begins with the next.
+        /// The replica's last clock reading may predate the leader's request, so the promise starts at the next
+        /// reading.
         case given
         case until(Instant)
     }
@@ -50,7 +51,7 @@ struct LeasePromise: Sendable {
 
     mutating func give() { state = .given }
 
-    /// Returns true if the promise has just ended.
+    /// Returns true if the promise has just expired.
     mutating func advance(to now: Instant, length: Interval) -> Bool {
         switch state {
         case .given: state = .until(now + length)

@@ -4,14 +4,14 @@ import Locks
 import LogFormat
 import Primitives
 
-/// Copies of groups for a backup, and groups that come from one.
+/// Checkpoints for backups, and restoring groups from them.
 extension LogStore {
     /// Whether sealed write-ahead files have entries that are not in segments yet.
     package var hasSealedEntries: Bool {
         shared.withLock { state in state.sealed.contains { state.hasUnflushed($0) } }
     }
 
-    /// The space that these entries take in segments, exact to a block.
+    /// The space that these entries take in segments, accurate to one block.
     package func bytes(of group: GroupID, in entries: Range<LogIndex>) -> Int {
         let segments = shared.withLock { state in state.slots[group].map { state.groups[$0].segments } ?? [] }
         return segments.reduce(0) { total, segment in
@@ -24,10 +24,10 @@ extension LogStore {
         }
     }
 
-    /// Gives the snapshots and segments of all intact groups a second name in `folder`, which must be new. They stay
-    /// there whatever the log does next. Entries that are only in write-ahead files are left out.
+    /// Hard-links the snapshots and segments of all intact groups into `folder`, which must be new. Later changes to
+    /// the log do not affect them. Entries that are only in write-ahead files are left out.
     ///
-    /// Nothing is synced: after a crash, nobody asks for the copy any more.
+    /// Nothing is synced, because a checkpoint is not used after a crash.
     package func checkpoint(to folder: String) throws(StorageError) -> Checkpoint {
         // This runs on the maintenance side, so no file is removed meanwhile.
         let logs = shared.withLock { state in state.groups.filter { !$0.isFaulty && !$0.isDiscarded } }
@@ -86,7 +86,7 @@ extension LogStore {
         return Checkpoint(groups: groups)
     }
 
-    /// Makes files that come from another node's log the log of a group here. `folder` contains `groups/`, as a data
+    /// Installs files from another node as this node's log of a group. `folder` contains `groups/`, as a data
     /// directory does, and its files must be synced. Durable on return. All files are verified.
     package func adopt(group: GroupID, incarnation: UInt64, from folder: String) throws(StorageError) {
         let target = directory.group(group, incarnation)
@@ -110,8 +110,8 @@ extension LogStore {
         try commitInstall(PreparedLog(log: log))
     }
 
-    /// Appends the entries `indices` of a group from another node's segments in `folder`, which is built like that of
-    /// `adopt`. They replace what the log here has from the first of them on.
+    /// Appends the entries `indices` of a group from another node's segments in `folder`, which has the same layout as
+    /// for `adopt`. They replace the local entries from their first index on.
     package func append(
         group: GroupID,
         incarnation: UInt64,
@@ -166,7 +166,7 @@ extension Disk {
         do throws(DiskError) {
             names = try list(path)
         } catch {
-            // It is a file, or there is nothing.
+            // The path is a file, or does not exist.
             guard error.code == ENOTDIR || error.code == ENOENT else { throw error }
             do throws(DiskError) {
                 return try remove(path)

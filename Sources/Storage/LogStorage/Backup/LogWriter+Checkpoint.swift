@@ -2,8 +2,8 @@ import BackupFormat
 import Primitives
 
 extension LogWriter {
-    /// See `LogStore.checkpoint`. Everything that was appended before the call is in it: the keeper first moves it into
-    /// segments, as it does sooner or later anyway. Requests that arrive meanwhile are answered in between.
+    /// See `LogStore.checkpoint`. It includes everything appended before the call, because the maintenance thread first
+    /// flushes that into segments, as it eventually would anyway. Other requests are served between the flush steps.
     package func checkpoint(to folder: String, completion: @escaping Completion<Checkpoint>) {
         request(
             { (result: Result<Void, StorageError>) in

@@ -67,7 +67,7 @@ package protocol Disk: Sendable {
     func truncate(_ file: DiskFile, to length: Int) throws(DiskError)
     func rename(_ path: String, to target: String) throws(DiskError)
     func remove(_ path: String) throws(DiskError)
-    /// Gives a file a second name, like link(2).
+    /// Creates a hard link, like link(2).
     func link(_ path: String, to target: String) throws(DiskError)
     /// fsync(2) of a directory: all names that were created, renamed or removed in it are durable on return.
     func synchronizeDirectory(_ path: String) throws(DiskError)

@@ -46,20 +46,22 @@ package struct CheckReport: Equatable, Sendable {
         for name in recovery.unreferenced { lines.append("not part of the log: groups/\(name)") }
         if let torn = recovery.tornTail {
             lines.append("\(torn)")
-            lines.append("  never acknowledged as durable; everything before it is kept, opening the log cuts it")
+            lines.append(
+                "  never acknowledged as durable; everything before it is kept, and opening the log truncates it"
+            )
         }
         for damage in damages {
             lines.append("\(damage)")
             if damage.groups?.isEmpty == true {
                 lines.append("  nothing is lost: rebuilt from what follows it")
             } else {
-                lines.append("  this was acknowledged and is lost on this node; it is not cut")
+                lines.append("  this was acknowledged and is lost on this node; it is not truncated")
             }
         }
         lines.append(contentsOf: repairs)
         if needsPeers {
             lines.append("do not delete anything while other replicas may need this node's data.")
-            lines.append("with healthy peers: start the node, its faulty replicas are filled again by their leaders;")
+            lines.append("with healthy peers: start the node, and the leaders will rebuild its faulty replicas;")
             lines.append("or wipe the data directory, which makes this node a new member.")
             lines.append("without peers: restore a backup.")
         } else if isClean {

@@ -410,7 +410,7 @@ struct Recoverer<D: Disk> {
         )
     }
 
-    // MARK: - What adds up
+    // MARK: - Consistency checks
 
     /// Looks for groups that are on disk but in no record. If the log is intact, they are only reported. If it is
     /// damaged or missing, their files are all that is left, and they are opened as faulty groups.

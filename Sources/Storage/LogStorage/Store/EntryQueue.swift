@@ -2,7 +2,7 @@ import Primitives
 
 /// The newest entries of a log, in chunks that copies of the queue share.
 ///
-/// A write-ahead file may have several hundred thousand small entries. To copy or to free the references to all of them
+/// A write-ahead file may have several hundred thousand small entries. Copying or freeing the references to all of them
 /// takes many milliseconds, for which the event loops would wait, because it happens under the lock of the store.
 struct EntryQueue: RandomAccessCollection, Sendable {
     private static let chunkSize = 1024
@@ -48,7 +48,7 @@ struct EntryQueue: RandomAccessCollection, Sendable {
         let wholeChunks = removed / EntryQueue.chunkSize
         chunks.removeFirst(wholeChunks)
         removed %= EntryQueue.chunkSize
-        // The entries that are left of a removed part need not keep their data.
+        // Removed entries that remain in the first chunk no longer need their data.
         for place in (wholeChunks > 0 ? 0 : former)..<removed {
             chunks[0].bytes -= chunks[0].entries[place].storedBytes
             chunks[0].entries[place].data = []
@@ -65,7 +65,7 @@ struct EntryQueue: RandomAccessCollection, Sendable {
         chunks[last].bytes = chunks[last].entries[(last == 0 ? removed : 0)...].reduce(0) { $0 + $1.storedBytes }
     }
 
-    /// Returns the first entries: at least one if there is any, at most `limit`, and no more after they have `bytes`.
+    /// Returns the first entries: at least one if there is any, at most `limit`, and none after they reach `bytes`.
     func first(_ limit: Int, bytes: Int) -> (entries: [ArraySlice<Entry>], bytes: Int) {
         var taken: [ArraySlice<Entry>] = []
         var sum = 0

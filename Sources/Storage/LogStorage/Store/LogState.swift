@@ -32,7 +32,7 @@ struct LogState: Sendable {
     var replacedLSN: UInt64 = 0
     /// Some files contain entries that retention has dropped.
     var holdsDropped = false
-    /// Set by a cleaning: there may be segments that begin below their group's floor.
+    /// Set by `clean`: there may be segments that begin below their group's floor.
     var mayCut = false
     /// A segment was written since the last search for segments to merge.
     var mayMerge = false

@@ -16,7 +16,7 @@ extension LogStore {
     }
 
     /// Whether a record with this many items and bytes of entries fits into the active file. Writing it then neither
-    /// makes a file nor syncs.
+    /// creates a file nor syncs.
     @_specialize(where D == PosixDisk)
     package func hasRoom(bytes: Int, items: Int) -> Bool {
         let bound = RecordHeader.size * 2 + bytes + items * 80
@@ -62,7 +62,7 @@ extension LogStore {
         guard !writer.encoder.isEmpty else { return writer.nextLSN - 1 }
         do throws(StorageError) {
             try locked { (state) throws(StorageError) in try state.checkUsable() }
-            // Uses the uncompressed size, so that it does not depend on the compression whether a record fits.
+            // Uses the uncompressed size, so that whether a record fits does not depend on compression.
             let bound = RecordHeader.size * 2 + writer.encoder.bodyLength + writer.encoder.groupCount * 4
             let isFull = writer.plainBytes >= plainCapacity
             if writer.file == nil || writer.isCutOff || isFull || writer.offset + bound > writer.capacity {
@@ -117,7 +117,7 @@ extension LogStore {
     ///
     /// Fails with `.full` if the disk is full, which some file systems report only here. Then nothing since the last
     /// sync is durable, and the next sync writes all of it again, into another file. Any other error poisons the log:
-    /// the caller must end the process.
+    /// the process must exit.
     @discardableResult
     package func sync() throws(StorageError) -> UInt64 {
         guard let sync = try beginSync() else { return writer.durableLSN }
@@ -134,7 +134,7 @@ extension LogStore {
         return LogSync(file: file, lsn: writer.nextLSN - 1, entries: writer.takeUnsynced())
     }
 
-    /// Waits for the disk. Belongs to neither side, so appends can go on meanwhile.
+    /// Waits for the disk. Belongs to neither side, so appends can continue in the meantime.
     package func perform(_ sync: LogSync) -> DiskError? {
         do throws(DiskError) {
             try disk.synchronize(sync.file)
@@ -312,7 +312,7 @@ extension LogStore {
         }
     }
 
-    /// Returns how many zeros have to follow a write that is the first in its last page, so that it covers that page.
+    /// If a write is the first to touch its last page, returns the number of zeros that pad it to the end of that page.
     ///
     /// The system would otherwise first read the page from disk if the file is recycled and no longer in memory. While
     /// a large snapshot is being saved, each such read can take a tenth of a second.

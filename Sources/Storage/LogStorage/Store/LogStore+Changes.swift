@@ -159,7 +159,7 @@ extension LogStore {
             incarnation: log.incarnation,
             hardState: hardState,
             floor: log.floor,
-            // A restored group may be too young for a snapshot. Its log then begins with its first entry.
+            // A restored group may not have a snapshot yet. Its log then starts with its first entry.
             change: log.snapshots.isEmpty ? nil : .newIncarnation
         )
         let floor = shared.withLock { $0.groups[slot].floor }
@@ -200,7 +200,7 @@ extension LogStore {
             return (slot, state.groups[slot])
         }
         let floor = min(below, log.snapshotIndex + 1)
-        // A floor inside the first segment removes no file yet, but the cleaning may cut that segment.
+        // A floor inside the first segment removes no file yet, but `clean` may trim that segment.
         guard floor > log.first else { return false }
         guard floor > log.floor else { return true }
         try commit(StoredItem(group: group, incarnation: log.incarnation, floor: floor), slot: slot)
@@ -241,9 +241,9 @@ extension LogStore {
             )
         }
         if !replaced.isEmpty {
-            // Segments with replaced entries go first, and for good. Example: a new leader has replaced the entries
+            // Remove segments with replaced entries first, and durably. Example: a new leader has replaced the entries
             // from 80 on, and the log is dropped below 92. A segment that still has the old entries from 111 on would
-            // be taken for the rest of the log at the next start.
+            // be mistaken for the rest of the log at the next start.
             try remove(replaced, in: folder)
             try maintain { () throws(DiskError) in try disk.synchronizeDirectory(folder) }
         }

@@ -4,9 +4,9 @@ import Primitives
 
 /// Removes dropped entries from the disk soon, even if nothing is written any more.
 ///
-/// Segments below a group's floor are removed at once. Other dropped entries would stay: in the write-ahead log until
-/// its file is full, in recycled files behind the new records, and in segments that begin below the floor and end above
-/// it.
+/// Segments below a group's floor are removed immediately. Other dropped entries would stay: in the write-ahead log
+/// until its file is full, in recycled files after the new records, and in segments that begin below the floor and end
+/// above it.
 extension LogStore {
     /// Whether some file still contains dropped entries, so that `clean` has work to do.
     package var holdsDropped: Bool { shared.withLock { $0.holdsDropped } }

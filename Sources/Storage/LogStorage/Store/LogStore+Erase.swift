@@ -2,7 +2,7 @@ import Primitives
 
 extension LogStore {
     /// Removes everything from a data directory that no process uses. Can be repeated after a crash: `marker` is the
-    /// small file that says that the directory is to be erased, and it goes last.
+    /// small file that flags the directory for erasure, and it is removed last.
     package static func erase(disk: D, directory root: String, marker: String) throws(StorageError) {
         let directory = DataDirectory(root: root)
         do throws(DiskError) {

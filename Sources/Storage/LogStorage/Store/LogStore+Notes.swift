@@ -6,9 +6,9 @@ import Primitives
 /// Small files that change often, and whose loss does no harm. They are overwritten in place, which takes one sync of
 /// data. `writeMeta` would make the file system commit its journal twice, and appends would wait for that.
 extension LogStore {
-    /// Overwrites the note `name`. A crash meanwhile may destroy it.
+    /// Overwrites the note `name`. A crash during the write may destroy it.
     ///
-    /// - Parameter creating: false fails if the note is missing, and so leaves nothing in a directory that is being
+    /// - Parameter creating: if false, a missing note is an error, so no file is created in a directory that is being
     ///   deleted, or at the mount point of a disk that is gone.
     package func writeNote(_ name: String, _ content: [UInt8], creating: Bool) throws(StorageError) {
         guard DataDirectory.isMetaName(name) else { throw .invalidName(name) }
@@ -33,10 +33,10 @@ extension LogStore {
         return bytes.withUnsafeBytes { try? MetaFormat.decode(name: name, $0) }
     }
 
-    /// Not in `meta/`, where a torn file is damage.
+    /// Outside `meta/`, where a torn file would count as damage.
     private func path(ofNote name: String) -> String { "\(directory.root)/\(name)" }
 
-    /// The highest LSNs that are written, and that are durable.
+    /// The highest written LSN and the highest durable one.
     package var progress: (written: UInt64, durable: UInt64) { shared.withLock { ($0.writtenLSN, $0.durableLSN) } }
 }
 
@@ -46,7 +46,7 @@ extension LogWriter {
         request(completion) { (store) throws(StorageError) in try store.writeNote(name, content, creating: false) }
     }
 
-    /// Runs short work that may wait for the disk on the keeper's thread, behind what was requested before.
+    /// Queues a short job that may block on the disk for the maintenance thread.
     package func runOnKeeper(_ work: @escaping @Sendable () -> Void, completion: @escaping Completion<Void>) {
         request(completion) { _ in work() }
     }

@@ -32,7 +32,7 @@ extension LogStore {
         return SnapshotFile(disk, folder: folder, group: group, incarnation: incarnation, descriptor: descriptor)
     }
 
-    /// The snapshot is written, or could not be.
+    /// Registers a written snapshot, or throws the error of a failed write.
     func endSnapshot(_ file: SnapshotFile, _ outcome: Result<Void, DiskError>) throws(StorageError) {
         try noteWritten(outcome)
         let kept = max(1, settings.snapshotsKept)

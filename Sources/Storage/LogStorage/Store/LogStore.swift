@@ -83,7 +83,7 @@ package final class LogStore<D: Disk>: @unchecked Sendable {
         _ = try sync()
     }
 
-    // MARK: - Figures
+    // MARK: - Statistics
 
     package var statistics: LogStatistics {
         shared.withLock { state in

@@ -60,8 +60,8 @@ package struct SnapshotFile: Sendable {
                 guard encoder.plainCount <= LogLimits.snapshotState else { throw DiskError(.write, file.path, EFBIG) }
                 try disk.writeAll(file, bytes, at: end)
                 end += bytes.count
-                // A long file is synced in pieces, so that no gigabytes wait for the disk in front of the log. For a
-                // short one, more syncs would only hold up those of the log.
+                // Sync a large file in pieces, so that the log's syncs never queue behind gigabytes of dirty pages. For
+                // a small file, extra syncs would only delay them.
                 guard end > 64 << 20, end - synchronized >= 8 << 20 else { return }
                 try disk.synchronize(file)
                 synchronized = end

@@ -82,7 +82,8 @@ extension LogWriter {
                     do throws(StorageError) { try store.noteDurable() } catch { fail(error) }
                 }
                 if let due = cleanBy, due <= now {
-                    // Leaves little for the sync at the end of the old file, during which all appends wait.
+                    // Sync first, so that little is left for the sync that seals the old file, which blocks all
+                    // appends.
                     syncBy = syncBesideAppends()
                     cleanBy = clean()
                     wakeKeeper()
@@ -142,8 +143,8 @@ extension LogWriter {
         if store.needsFlush { wakeKeeper() }
     }
 
-    /// Writes the next entry of a group within the call. Returns false if that is impossible: it has to wait for others
-    /// or for a sync, or the disk does not take it. The entry then needs `submit`.
+    /// Writes the next entry of a group on the caller's thread. Returns false if it would have to wait for other writes
+    /// or for a sync, or if the write fails. The entry then needs `submit`.
     package func writeAtOnce(_ entry: Entry, of group: GroupID, hardState: HardState? = nil, sync policy: SyncPolicy)
         -> Bool
     {
@@ -195,8 +196,9 @@ extension LogWriter {
         return batch
     }
 
-    /// Waits while too many write-ahead files wait for the keeper, because their entries are in memory. Does not wait
-    /// if the keeper cannot continue, for example because the disk is full: the writer then gets the same error itself.
+    /// Backpressure: blocks while too many write-ahead files are waiting to be flushed, because their entries are in
+    /// memory. Does not block if the maintenance thread is stuck, for example on a full disk: the writer then gets the
+    /// same error itself.
     private func holdBack() {
         guard store.sealedFiles > store.settings.sealedFileLimit else { return }
         while store.sealedFiles > store.settings.sealedFileLimit {
@@ -274,16 +276,16 @@ extension LogWriter {
         return (isDirty ? .dirty : .unpromised, outcomes)
     }
 
-    /// Syncs what was written without a sync. Callers can go on writing meanwhile. Otherwise all of them would wait for
-    /// the disk once a second, and a disk that is busy with a snapshot may take a tenth of a second. Returns when the
-    /// next sync is due.
+    /// Syncs what was written without a sync. Callers can keep writing in the meantime. Otherwise all of them would
+    /// wait for the disk once a second, and a disk that is busy with a snapshot may take a tenth of a second. Returns
+    /// when the next sync is due.
     private func syncBesideAppends() -> Instant? {
         var failure: StorageError?
         do throws(StorageError) {
             if let sync = try store.beginSync() {
                 let start = monotonicNow()
                 inbox.with { inbox in
-                    // What is written from here on sets the time anew.
+                    // The next write sets a new deadline.
                     inbox.syncBy = nil
                     inbox.syncingSince = start
                     inbox.turn = .nobodys
@@ -304,13 +306,13 @@ extension LogWriter {
             failure = error
         }
         return inbox.with { inbox in
-            // The disk may have room again by then.
+            // The disk may have space again by then.
             if failure != nil { inbox.syncBy = monotonicNow() + LogWriter.everySecond }
             return (inbox.syncBy, false)
         }
     }
 
-    /// Begins the next write-ahead file early if this one is nearly full: now, there is little to sync before it.
+    /// Rotates a nearly full write-ahead file early, because right now little has to be synced first.
     private func beginNextFile() {
         guard store.isNearlyFull else { return }
         // If the disk is full, appends will find out.
@@ -351,7 +353,7 @@ extension LogWriter {
     }
 }
 
-/// The keeper's thread.
+/// The maintenance thread.
 extension LogWriter {
     private enum Chore {
         case requests([@Sendable (any LogBackend) -> Void])
@@ -411,7 +413,7 @@ extension LogWriter {
                 inbox.keeperFailure = error
                 return ((), true)
             }
-            // A damaged segment is skipped from now on. Other errors need time.
+            // A damaged segment is skipped from now on. Other errors are retried after a delay.
             if case .corrupt = error { return nil }
             return monotonicNow() + .seconds(1)
         }

@@ -6,8 +6,8 @@ import Synchronization
 /// Drives a `LogStore` with two threads.
 ///
 /// The *writer* implements group commit. It takes everything that was submitted during the last fsync as one batch (at
-/// most 8192 items or 4 MiB), writes it as one record, syncs once, and calls the completions. The *keeper* does
-/// everything that may take long (flushes, snapshots, reads, backups), so that no fsync has to wait for it.
+/// most 8192 items or 4 MiB), writes it as one record, syncs once, and calls the completions. The *maintenance thread*
+/// does everything that may take long (flushes, snapshots, reads, backups), so that no fsync has to wait for it.
 ///
 /// Completions run on these threads, with two exceptions that complete before the call returns: appends that need no
 /// sync are written on the caller's thread if the writer is idle, and all calls fail after `stop`. The appends of one
@@ -19,7 +19,7 @@ package final class LogWriter: Sendable {
 
     static let batchItems = 8192
     static let batchBytes = LogLimits.batchBytes
-    /// The writer writes down the durable position after it was idle for this long.
+    /// The writer records the durable position after being idle for this long.
     static let pause = Interval.milliseconds(100)
     /// A batch with this many submissions shows that more are on their way.
     static let companions = 4
@@ -37,7 +37,7 @@ package final class LogWriter: Sendable {
 
     enum Work: Sendable {
         case items([LogItem])
-        /// A change that the keeper has prepared. It syncs by itself.
+        /// A change that the maintenance thread has prepared. It syncs by itself.
         case change(@Sendable (any LogBackend) -> Result<Void, StorageError>)
     }
 
@@ -46,15 +46,15 @@ package final class LogWriter: Sendable {
         var isStopping = false
         /// Arrival time of the oldest submission that is being written.
         var oldestInFlight: Instant?
-        /// The keeper's last error, which keeps it from freeing write-ahead files.
+        /// The maintenance thread's last error, which prevents it from freeing write-ahead files.
         var keeperFailure: StorageError?
-        /// The keeper is waiting for the writer, so the writer must not wait for the keeper.
+        /// The maintenance thread is waiting for the writer, so the writer must not wait for it.
         var keeperWaits = false
         /// Which thread is using the writer's side of the store.
         var turn = Turn.nobodys
         /// The writer is waiting until a caller has finished its write.
         var writerWaits = false
-        /// When the sync began during which callers may write.
+        /// The start of the sync in progress, if callers may write during it.
         var syncingSince: Instant?
         /// When to sync what was written without a sync.
         var syncBy: Instant?
@@ -111,8 +111,8 @@ package final class LogWriter: Sendable {
         package var longest = Interval.zero
     }
 
-    /// Takes over the store: nothing else may use it afterwards. The keeper's thread calls `onFlush` with the entries
-    /// that are now in segments.
+    /// Takes over the store: nothing else may use it afterwards. The maintenance thread calls `onFlush` with the
+    /// entries that are now in segments.
     package init<D: Disk>(
         store: LogStore<D>,
         onFlush: @escaping @Sendable ([FlushedGroup]) -> Void = { _ in },
@@ -189,13 +189,14 @@ package final class LogWriter: Sendable {
     ) {
         request(completion) { [self] (store) throws(StorageError) in
             let file = try store.beginSnapshot(group: group, descriptor: descriptor)
-            // The log grows meanwhile, and appends would wait for the keeper.
+            // Keep flushing in the meantime. The log keeps growing, and appends would otherwise stall.
             let outcome = WorkerThread.runBehindOthers({ file.write(encode) }) { _ = flush() }
             try store.endSnapshot(file, outcome)
         }
     }
 
-    /// Begins the next write-ahead file. The entries of the present one then move to segments, and leave the memory.
+    /// Starts the next write-ahead file. The entries of the current one then move to segments and are evicted from
+    /// memory.
     package func sealFile(completion: @escaping Completion<Void>) {
         request(completion) { (_) throws(StorageError) in
             try self.onWriter { (store) throws(StorageError) in try store.beginFile() }
@@ -284,10 +285,10 @@ package final class LogWriter: Sendable {
         request(completion) { (store) throws(StorageError) in try store.backup(to: target) }
     }
 
-    // MARK: - Figures
+    // MARK: - Statistics
 
     /// How long the oldest submission has waited for the disk, or zero if there is none. Above an election timeout, a
-    /// leader should hand over its leadership; above 10 s, the process should end.
+    /// leader should hand over its leadership; above 10 s, the process should exit.
     package func oldestUnsyncedAge() -> Interval {
         let oldest = inbox.with { inbox in (inbox.oldestInFlight ?? inbox.submissions.first?.arrived, false) }
         return oldest.map { monotonicNow() - $0 } ?? .zero
@@ -303,9 +304,9 @@ package final class LogWriter: Sendable {
         }
     }
 
-    // MARK: - Life
+    // MARK: - Lifecycle
 
-    /// Completes all submissions, syncs, ends the threads and unlocks the data directory. Must not be called from a
+    /// Completes all submissions, syncs, joins the threads and unlocks the data directory. Must not be called from a
     /// completion.
     package func stop() {
         let running = threads.withLock { threads -> [WorkerThread] in
@@ -313,7 +314,7 @@ package final class LogWriter: Sendable {
             return threads
         }
         guard !running.isEmpty else { return }
-        // Stop the keeper first, because its work may need the writer.
+        // Stop the maintenance thread first, because its work may need the writer.
         chores.with { chores in
             chores.isStopping = true
             return ((), true)
@@ -367,7 +368,7 @@ package final class LogWriter: Sendable {
         }
     }
 
-    /// Runs one step of the keeper's work on the writer's thread, and waits for it.
+    /// Runs one step of maintenance work on the writer's thread, and waits for it.
     func onWriter<T: Sendable>(
         _ body: @escaping @Sendable (any LogBackend) throws(StorageError) -> T
     ) throws(StorageError) -> T {

@@ -1,4 +1,4 @@
-/// Runs jobs one after the other on another thread, which only exists while there are any.
+/// Runs jobs serially on a thread that exists only while there are jobs.
 package final class WorkerQueue: Sendable {
     package typealias Job = @Sendable () -> Void
 
@@ -19,7 +19,7 @@ package final class WorkerQueue: Sendable {
         }
     }
 
-    /// After nil, the next job starts another thread.
+    /// Returns nil if the queue is empty. The next job then starts a new thread.
     private func takeAll() -> [Job]? {
         waiting.with { jobs in
             let taken = jobs?.isEmpty == false ? jobs : nil

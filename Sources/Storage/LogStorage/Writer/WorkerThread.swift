@@ -48,7 +48,7 @@ package struct WorkerThread: @unchecked Sendable {
         pthread_detach(started.thread)
     }
 
-    /// Runs `body` on a thread that gives way to all others, and does not wait for it.
+    /// Runs `body` on a low-priority thread, and does not wait for it.
     static func startBehindOthers(_ body: @escaping @Sendable () -> Void) {
         let started = WorkerThread {
             vencejo_give_way()
@@ -57,9 +57,9 @@ package struct WorkerThread: @unchecked Sendable {
         pthread_detach(started.thread)
     }
 
-    /// Runs `body` on a thread that gives way to all others, and returns its result, of which there is no copy.
+    /// Runs `body` on a low-priority thread, and returns its result without copying it.
     ///
-    /// - Parameter chore: called again and again meanwhile.
+    /// - Parameter chore: called every 20 ms while waiting.
     static func runBehindOthers<Result: Sendable>(
         _ body: @escaping @Sendable () -> Result,
         meanwhile chore: () -> Void
