@@ -41,7 +41,7 @@ struct PeerDecoder {
             let partition = try partition()
             return .acknowledge(partition, try cursorUpdates(hasDetails: tag == .detailedAcknowledge))
         case .owners: return .owners(try ownerships())
-        case .copies: return .copies(try missingCopies())
+        case .copies: return .copies(try missingReplicas())
         case .digestRequest:
             let group = try group()
             let index = try reader.readVarint()
@@ -287,7 +287,7 @@ struct PeerDecoder {
         return list
     }
 
-    private mutating func missingCopies() throws(DecodeError) -> [MissingReplicas] {
+    private mutating func missingReplicas() throws(DecodeError) -> [MissingReplicas] {
         let count = try elements(atLeast: 3, "copies")
         var list: [MissingReplicas] = []
         list.reserveCapacity(count)

@@ -39,10 +39,10 @@ package struct SharedSettings: Equatable, Sendable {
     /// Returns these settings with every change that more than half of all `members` want.
     ///
     /// - Parameter proposals: the settings in the members' files, as far as they are known.
-    package func changed(by words: [SharedSettings], members: Int) -> SharedSettings {
+    package func changed(by proposals: [SharedSettings], members: Int) -> SharedSettings {
         var agreed = self
         func vote<Value: Equatable>(_ setting: WritableKeyPath<SharedSettings, Value>) {
-            if let value = SharedSettings.majority(of: words, members, { $0[keyPath: setting] }) {
+            if let value = SharedSettings.majority(of: proposals, members, { $0[keyPath: setting] }) {
                 agreed[keyPath: setting] = value
             }
         }
@@ -51,8 +51,8 @@ package struct SharedSettings: Equatable, Sendable {
         vote(\.keyMemory)
         vote(\.keyCategories)
         vote(\.answersKeysEarly)
-        for name in Set(words.flatMap(\.digests.keys)).union(digests.keys) {
-            if let digest = SharedSettings.majority(of: words, members, { $0.digests[name] }) {
+        for name in Set(proposals.flatMap(\.digests.keys)).union(digests.keys) {
+            if let digest = SharedSettings.majority(of: proposals, members, { $0.digests[name] }) {
                 agreed.digests[name] = digest
             }
         }
@@ -61,18 +61,18 @@ package struct SharedSettings: Equatable, Sendable {
 
     /// Returns the value that more than half of all `members` propose. Takes linear time (Boyer-Moore majority vote).
     private static func majority<Value: Equatable>(
-        of words: [SharedSettings],
+        of proposals: [SharedSettings],
         _ members: Int,
         _ value: (SharedSettings) -> Value
     ) -> Value? {
         var candidate: Value?
         var lead = 0
-        for word in words {
-            let value = value(word)
+        for proposal in proposals {
+            let value = value(proposal)
             if lead == 0 { candidate = value }
             lead += candidate == value ? 1 : -1
         }
-        guard let candidate, words.count(where: { value($0) == candidate }) * 2 > members else { return nil }
+        guard let candidate, proposals.count(where: { value($0) == candidate }) * 2 > members else { return nil }
         return candidate
     }
 

@@ -39,7 +39,7 @@ extension PlacementTable {
         var repair = PlacementRepair(
             nodes: sorted,
             partitions: partitions,
-            copies: min(replicationFactor, sorted.count)
+            replicaCount: min(replicationFactor, sorted.count)
         )
         repair.keep(previous)
         repair.fill()
@@ -55,7 +55,7 @@ extension PlacementTable {
 /// every machine gets the same result.
 struct PlacementRepair {
     private let nodes: [PlacementNode]
-    private let copies: Int
+    private let replicaCount: Int
     /// The zone of each node.
     private let zones: [Int]
     /// By zone: the maximum number of replicas of one partition.
@@ -70,23 +70,23 @@ struct PlacementRepair {
     /// Tolerates rounding errors of the shares.
     private static let tolerance = 1 << 8
 
-    init(nodes: [PlacementNode], partitions: Int, copies: Int) {
+    init(nodes: [PlacementNode], partitions: Int, replicaCount: Int) {
         self.nodes = nodes
-        self.copies = copies
+        self.replicaCount = replicaCount
         var names: [String] = []
         for node in nodes where !names.contains(node.zone) { names.append(node.zone) }
         let zones = nodes.map { node in names.firstIndex(of: node.zone) ?? 0 }
         self.zones = zones
         let sizes = names.indices.map { zone in zones.count { $0 == zone } }
         var limit = 1
-        while sizes.reduce(0, { $0 + min($1, limit) }) < copies { limit += 1 }
+        while sizes.reduce(0, { $0 + min($1, limit) }) < replicaCount { limit += 1 }
         zoneLimits = sizes.map { min($0, limit) }
 
         let zoneWeights = names.indices.map { zone in
             zip(zones, nodes).reduce(0) { $1.0 == zone ? $0 + $1.1.weight : $0 }
         }
         let zoneShares = PlacementRepair.divide(
-            partitions * copies * Self.unit,
+            partitions * replicaCount * Self.unit,
             by: zoneWeights,
             caps: zoneLimits.map { $0 * partitions * Self.unit }
         )
@@ -146,7 +146,7 @@ struct PlacementRepair {
     /// nodes that stay within their share, then among nodes that are still below it, then among all.
     mutating func fill() {
         for partition in lists.indices {
-            while lists[partition].count < copies {
+            while lists[partition].count < replicaCount {
                 var best: (node: Int, tier: Int, score: UInt64)?
                 for node in nodes.indices where mayPlace(partition, on: node) {
                     let candidate = (node: node, tier: fillingTier(node), score: score(partition, node))
@@ -161,7 +161,7 @@ struct PlacementRepair {
                     }
                 }
                 guard let best else {
-                    // The sum of all limits is at least `copies`, so some zone is below its limit.
+                    // The sum of all limits is at least `replicaCount`, so some zone is below its limit.
                     preconditionFailure("zone limits leave no node for partition \(partition)")
                 }
                 place(partition, on: best.node)
@@ -222,7 +222,7 @@ struct PlacementRepair {
 
     private func mayPlace(_ partition: Int, on node: Int) -> Bool {
         let list = lists[partition]
-        guard list.count < copies else { return false }
+        guard list.count < replicaCount else { return false }
         var inZone = 0
         for other in list {
             if other == node { return false }

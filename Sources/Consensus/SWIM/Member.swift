@@ -138,7 +138,7 @@ package struct MemberMetadata: Equatable, Sendable {
     }
 
     /// Whether the metadata are equal except for the hints, so that there is nothing to gossip.
-    func isEqualButForHints(to other: MemberMetadata) -> Bool {
+    func equalsIgnoringHints(to other: MemberMetadata) -> Bool {
         var copy = self
         copy.hints = other.hints
         return copy == other

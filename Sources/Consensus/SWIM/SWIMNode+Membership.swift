@@ -16,7 +16,7 @@ extension Interval {
 
 extension Member {
     /// A hash of the state that all nodes should agree on. Suspicions are not included, because they come and go.
-    var mark: UInt64 {
+    var stateHash: UInt64 {
         let word = incarnation &* 4 &+ (state.isLive ? 0 : UInt64(state.rawValue))
         return SplitMix64.mix(node.rawValue ^ SplitMix64.mix(word))
     }
@@ -50,7 +50,7 @@ extension SWIMNode {
         let member = records[index].member
         if known.state.isLive {
             if known.state == .suspect { directives.append(.event(.recovered(member))) }
-            if !claim.metadata.isEqualButForHints(to: known.metadata) {
+            if !claim.metadata.equalsIgnoringHints(to: known.metadata) {
                 directives.append(.event(.updated(member)))
             }
         } else {
@@ -63,7 +63,7 @@ extension SWIMNode {
     private mutating func onAliveMyself(_ claim: AliveClaim, _ now: Instant) {
         guard !isLeaving, claim.incarnation >= me.incarnation else { return }
         guard claim.address == me.address else { return reportIdentityConflict(me, claim, now) }
-        let isMine = claim.incarnation == me.incarnation && claim.metadata.isEqualButForHints(to: me.metadata)
+        let isMine = claim.incarnation == me.incarnation && claim.metadata.equalsIgnoringHints(to: me.metadata)
         if !isMine { refute(claim.incarnation) }
     }
 
@@ -78,7 +78,7 @@ extension SWIMNode {
             since: Instant(nanoseconds: now.nanoseconds - min(now.nanoseconds, age.nanoseconds))
         )
         records.insert(Record(member: member), at: insertionIndex(node))
-        digest &+= member.mark
+        digest &+= member.stateHash
         guard state.isLive else {
             if let index = find(node) {
                 records[index].forgetAt = now + (settings.deadRetention - age)
@@ -266,10 +266,10 @@ extension SWIMNode {
 
     mutating func change(_ index: Int, to state: MemberState, incarnation: UInt64, _ now: Instant) {
         let before = records[index].member.state
-        digest &-= records[index].member.mark
+        digest &-= records[index].member.stateHash
         records[index].member.incarnation = incarnation
         records[index].member.state = state
-        digest &+= records[index].member.mark
+        digest &+= records[index].member.stateHash
         guard before != state else { return }
         records[index].member.since = now
         guard before.isLive != state.isLive else { return }
@@ -283,7 +283,7 @@ extension SWIMNode {
             let dead = records.indices.filter { !records[$0].member.state.isLive && records[$0].member.node != id }
             guard let oldest = dead.min(by: { records[$0].forgetAt < records[$1].forgetAt }) else { return }
             guard records[oldest].forgetAt <= now || records.count - live > settings.maxDeadMembers else { return }
-            digest &-= records[oldest].member.mark
+            digest &-= records[oldest].member.stateHash
             records.remove(at: oldest)
         }
     }

@@ -113,7 +113,7 @@ package struct SWIMNode: Sendable {
         queue = BroadcastQueue(capacity: settings.maxMembers + settings.maxDeadMembers)
         let me = Member(metadata: metadata, address: address, incarnation: incarnation, state: .alive, since: now)
         records = [Record(member: me)]
-        digest = me.mark
+        digest = me.stateHash
         repairPause = settings.repairInterval
         nextSequence = UInt32(truncatingIfNeeded: random.next())
         joinBackoff = settings.joinBackoff
@@ -190,7 +190,7 @@ package struct SWIMNode: Sendable {
         precondition(metadata.node == id, "a node keeps its identity")
         noticePause(now)
         guard !isLeaving else { return }
-        let isNews = !metadata.isEqualButForHints(to: me.metadata)
+        let isNews = !metadata.equalsIgnoringHints(to: me.metadata)
         records[myIndex].member.metadata = metadata
         if isNews { raiseIncarnation(above: me.incarnation) }
     }

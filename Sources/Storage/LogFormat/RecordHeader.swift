@@ -8,7 +8,7 @@ package enum RecordType: UInt8, Sendable {
     /// The state of every group when the file was created. The first record of each file.
     case checkpoint = 2
     /// Has no body. Written when the log becomes idle, so that the durable position after the last batch is on disk.
-    case mark = 3
+    case durablePosition = 3
 }
 
 /// The fixed-size header of a write-ahead record: 48 bytes, little-endian.

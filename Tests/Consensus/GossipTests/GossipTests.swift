@@ -109,7 +109,7 @@ import Testing
     }
 
     @Test("a node with another secret or cluster name is rejected everywhere and counted")
-    func strangers() async throws {
+    func unknownSeeds() async throws {
         let ports = freePorts(4)
         let ring = try GossipKeyring([key(1)])
         let a = try TestGossip("a", port: ports[0], keyring: ring)
@@ -368,7 +368,7 @@ import Testing
         try await a.start()
         let old = await a.gossip.keyring()
         a.seen { $0.mustFailToKeep = true }
-        await #expect(throws: GossipError.notKept("FullDisk()")) { try await a.gossip.change(.install(key(2))) }
+        await #expect(throws: GossipError.notStored("FullDisk()")) { try await a.gossip.change(.install(key(2))) }
         #expect(await a.gossip.keyring() == old)
         a.seen {
             $0.mustFailToKeep = false

@@ -210,9 +210,9 @@ struct CodecTests {
             )
             if round % 10 == 0 { conversation.pass(.milliseconds(random.below(100))) }
             let node = conversation.node
-            let marks = node.members.map(\.mark).reduce(0, &+)
+            let hashes = node.members.map(\.stateHash).reduce(0, &+)
             let live = node.members.count { $0.state.isLive }
-            guard live == node.liveCount, marks == node.digest, live <= 12, node.members.count <= 18,
+            guard live == node.liveCount, hashes == node.digest, live <= 12, node.members.count <= 18,
                 node.suspicions.count <= live,
                 node.relays.count <= settings.maxRelays, node.me.state == .alive,
                 zip(node.members, node.members.dropFirst()).allSatisfy({ $0.node < $1.node }),

@@ -298,7 +298,7 @@ struct CodecTests {
     @Test("a later format version is reported, not skipped")
     func laterVersions() {
         var encoder = RecordEncoder()
-        encoder.finish(type: .mark, salt: 1, lsn: 2, durable: 1)
+        encoder.finish(type: .durablePosition, salt: 1, lsn: 2, durable: 1)
         var record = encoder.record
         record[24] = 9
         let checksum = CRC32C.checksum(Array(record[0..<44]))

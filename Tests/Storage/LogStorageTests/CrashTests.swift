@@ -54,13 +54,13 @@ struct CrashTests {
                 let label = "seed \(seed), operation \(boundary.operation), \(survival)"
                 let disk = boundary.disk.fork()
                 disk.crash(keeping: survival)
-                try CrashTests.verifyAndGoOn(disk, boundary.model, seed: number, label)
+                try CrashTests.verifyAndContinue(disk, boundary.model, seed: number, label)
             }
         }
     }
 
     /// Opens, checks, appends and crashes again. A truncated tail must not come back, and later appends must survive.
-    static func verifyAndGoOn(_ disk: SimulatedDisk, _ model: CrashModel, seed: UInt64, _ label: String) throws {
+    static func verifyAndContinue(_ disk: SimulatedDisk, _ model: CrashModel, seed: UInt64, _ label: String) throws {
         do {
             let (store, recovery) = try openStore(disk, seed: seed)
             let refusal = try model.refusal(of: recovery, store)

@@ -83,7 +83,7 @@ struct WriterTests {
             Entry(term: 1, index: index, data: Array(CodecTests.text.prefix(200)))
         }
         #expect(!writer.writeAtOnce(entry(1), of: group(1), sync: .always), "a sync takes time")
-        let huge = Entry(term: 1, index: 1, data: Array(repeating: 0, count: LogWriter.bytesAtOnce))
+        let huge = Entry(term: 1, index: 1, data: Array(repeating: 0, count: LogWriter.maxInlineBytes))
         #expect(!writer.writeAtOnce(huge, of: group(1), sync: .never))
         // More than fit in one file, so that some have to be submitted instead.
         let last: LogIndex = 2000
@@ -336,7 +336,7 @@ struct WriterTests {
         #expect(atOnces.value.withLock { $0 } >= 15)
         // An append that follows a sync or is too large is queued, in submission order.
         for _ in 0..<200 {
-            submit(next, SyncPolicy.allCases[Int(next % 3)], bytes: next % 7 == 0 ? LogWriter.bytesAtOnce + 1 : 10)
+            submit(next, SyncPolicy.allCases[Int(next % 3)], bytes: next % 7 == 0 ? LogWriter.maxInlineBytes + 1 : 10)
             next += 1
         }
         try await WriterTests.answer { done in writer.submit([item(next)], sync: .always, completion: done) }

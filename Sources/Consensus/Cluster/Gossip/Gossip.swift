@@ -168,9 +168,9 @@ package final class Gossip: @unchecked Sendable {
     /// Joins the cluster through these seeds. Tries them until another member is known, and again when no other member
     /// is left. A seed is an address or a name, which is resolved at each attempt. This node's own address is ignored,
     /// so that all nodes can have the same list.
-    package func join(seeds texts: [String]) throws(GossipError) {
+    package func join(seeds strings: [String]) throws(GossipError) {
         var seeds: [GossipSeed] = []
-        for text in texts { seeds.append(try GossipSeed(text, defaultPort: settings.defaultPort)) }
+        for text in strings { seeds.append(try GossipSeed(text, defaultPort: settings.defaultPort)) }
         self.seeds = seeds
         nextJoin = .zero
         joinPause = settings.minJoinPause
@@ -243,15 +243,15 @@ package final class Gossip: @unchecked Sendable {
         let now = MonotonicClock.now()
         let own = node.me.address
         let living = node.members.filter { $0.state.isLive && $0.address != own }.map(\.address)
-        var strangers: [GossipAddress] = []
+        var unknownSeeds: [GossipAddress] = []
         for address in resolved.flatMap({ $0.1 }).compactMap({ GossipAddress($0) }) {
-            guard address != own, !living.contains(address), !strangers.contains(address) else { continue }
-            strangers.append(address)
+            guard address != own, !living.contains(address), !unknownSeeds.contains(address) else { continue }
+            unknownSeeds.append(address)
         }
         // The node retries known addresses on its own. Passing them again would reset its backoff.
-        if strangers != handedOver {
-            handedOver = strangers
-            node.join(strangers, now: now)
+        if unknownSeeds != handedOver {
+            handedOver = unknownSeeds
+            node.join(unknownSeeds, now: now)
             drain()
         }
         if living.isEmpty {
@@ -261,11 +261,11 @@ package final class Gossip: @unchecked Sendable {
             joinPause = settings.minJoinPause
             nextJoin = now + settings.reseedInterval
         }
-        if now - joinStart >= settings.seedTimeout { nameSilentSeeds(resolved) }
+        if now - joinStart >= settings.seedTimeout { logSilentSeeds(resolved) }
     }
 
     /// Logs the seeds that are not members, whenever that list changes. Members that are down have been logged already.
-    private func nameSilentSeeds(_ resolved: [(GossipSeed, [SocketAddress])]) {
+    private func logSilentSeeds(_ resolved: [(GossipSeed, [SocketAddress])]) {
         let known = node.members.map(\.address) + [node.me.address]
         let silent = resolved.compactMap { seed, addresses -> String? in
             if addresses.isEmpty { return "\(seed.description): unknown host" }
@@ -505,7 +505,7 @@ package final class Gossip: @unchecked Sendable {
         keep(changed.encoded()) { error in
             self.shard.loop.execute {
                 self.isChangingKeys = false
-                if let error { return done(.failure(.notKept("\(error)"))) }
+                if let error { return done(.failure(.notStored("\(error)"))) }
                 self.seal.keyring = changed
                 self.logger.notice(
                     "gossip keyring changed",

@@ -71,7 +71,7 @@ package enum GossipError: Error, Equatable, CustomStringConvertible {
     /// Another change of the keyring is in progress.
     case busy
     /// The keyring could not be stored, and is unchanged.
-    case notKept(String)
+    case notStored(String)
     case keyring(KeyringError)
 
     package var description: String {
@@ -79,7 +79,7 @@ package enum GossipError: Error, Equatable, CustomStringConvertible {
         case .address(let text): "'\(text)' is not an address like 192.0.2.1:7947 or [2001:db8::1]:7947"
         case .stopped: "the node is stopping"
         case .busy: "another keyring change is in progress: try again"
-        case .notKept(let reason): "the keyring could not be written and is unchanged: \(reason)"
+        case .notStored(let reason): "the keyring could not be written and is unchanged: \(reason)"
         case .keyring(let error): error.description
         }
     }

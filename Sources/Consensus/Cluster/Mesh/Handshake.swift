@@ -67,7 +67,7 @@ package enum HandshakeFrame: Equatable, Sendable {
     case ready
     case refusal(String)
     /// The receiver's last watermark, as the sender remembers it.
-    case mark([UInt8])
+    case watermark([UInt8])
 
     /// Appends the frame with its prefix.
     package func encode(into writer: inout ByteWriter) {
@@ -91,9 +91,9 @@ package enum HandshakeFrame: Equatable, Sendable {
         case .refusal(let reason):
             writer.write(UInt8(4))
             writer.writeBytes(Array(reason.utf8.prefix(HandshakeFrame.reasonLimit)))
-        case .mark(let mark):
+        case .watermark(let watermark):
             writer.write(UInt8(5))
-            writer.writeBytes(mark)
+            writer.writeBytes(watermark)
         }
         let length = writer.count - start - HandshakeFrame.prefixBytes
         writer.bytes[start] = UInt8(truncatingIfNeeded: length)
@@ -145,7 +145,7 @@ package enum HandshakeFrame: Equatable, Sendable {
         case 2: self = .proof([UInt8](try reader.readRaw(count: 32)))
         case 3: self = .ready
         case 4: self = .refusal(try reader.readString(limit: HandshakeFrame.reasonLimit, "reason"))
-        case 5: self = .mark(try reader.readBytes(limit: MarkFrame.limit, "mark"))
+        case 5: self = .watermark(try reader.readBytes(limit: WatermarkFrame.limit, "mark"))
         case let other: throw .unknown(field: "handshake frame", value: UInt64(other))
         }
         // The hello of another version may be longer. Accept it here, so that it can be refused because of its version.

@@ -38,7 +38,7 @@ package final class Mesh: @unchecked Sendable {
     private let onEvent: (MeshEvent) -> Void
     let witness: (any MeshWitness)?
     /// The watermark that this node announced last.
-    private var ownMark: [UInt8] = []
+    private var ownWatermark: [UInt8] = []
 
     private var peers: [PeerState]
     private var duplicates = DuplicateCheck()
@@ -59,7 +59,7 @@ package final class Mesh: @unchecked Sendable {
     /// When this node starts dialling all peers. If nil, it dials only those with a larger name.
     private var dialsAllFrom: Instant?
     /// How long the other nodes get to dial first.
-    private static let courtesy = Interval.milliseconds(300)
+    private static let dialAllDelay = Interval.milliseconds(300)
 
     /// Set in `Hello.features` by a node that dials all peers.
     package static let asking: UInt64 = 1 << 8
@@ -209,7 +209,7 @@ package final class Mesh: @unchecked Sendable {
     ///   also dials those that would normally dial it, a moment later.
     package func introduce(_ features: UInt64, dialsAll: Bool) {
         identity.features = features
-        dialsAllFrom = dialsAll ? dialsAllFrom ?? MonotonicClock.now() + Mesh.courtesy : nil
+        dialsAllFrom = dialsAll ? dialsAllFrom ?? MonotonicClock.now() + Mesh.dialAllDelay : nil
     }
 
     /// Also dials the peers that should dial this node but never have. A peer that has removed this node by force would
@@ -241,10 +241,10 @@ package final class Mesh: @unchecked Sendable {
     }
 
     /// Sends this node's watermark to the witnesses of all peers, including those that connect later.
-    package func tell(_ mark: [UInt8]) {
-        guard mark != ownMark else { return }
-        ownMark = mark
-        for index in peers.indices { peers[index].link?.send(mark: mark) }
+    package func tell(_ watermark: [UInt8]) {
+        guard watermark != ownWatermark else { return }
+        ownWatermark = watermark
+        for index in peers.indices { peers[index].link?.send(watermark: watermark) }
     }
 
     /// The bytes of live messages that wait for the peer's socket.
@@ -382,7 +382,7 @@ package final class Mesh: @unchecked Sendable {
             name: identity.name,
             node: identity.node,
             incarnation: identity.incarnation,
-            features: identity.features | (witness == nil ? 0 : MarkFrame.feature)
+            features: identity.features | (witness == nil ? 0 : WatermarkFrame.feature)
                 | (inquiresFrom == nil ? 0 : Mesh.inquiring),
             nonce: nonce
         )
@@ -447,7 +447,7 @@ package final class Mesh: @unchecked Sendable {
             "link up",
             metadata: ["peer": "\(link.name)", "node": "\(link.node)", "tls": "\(link.tlsVersion ?? "none")"]
         )
-        if !ownMark.isEmpty { link.send(mark: ownMark) }
+        if !ownWatermark.isEmpty { link.send(watermark: ownWatermark) }
         onEvent(.up(link.node, name: link.name))
     }
 

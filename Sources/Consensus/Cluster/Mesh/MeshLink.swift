@@ -49,7 +49,7 @@ final class MeshLink: ByteStreamHandler {
     private var ownHello: [UInt8] = []
     private var peerHello: [UInt8] = []
     /// This node's watermark as the peer remembers it. Not trusted until the peer has sent its proof.
-    private var knownMark: [UInt8] = []
+    private var knownWatermark: [UInt8] = []
     private var output = ByteWriter()
     private var isListed = false
     /// Upper bound for the queued bytes: the size of the stream's queue at the last flush, and everything written since
@@ -76,7 +76,7 @@ final class MeshLink: ByteStreamHandler {
     }
 
     /// Nil unless both sides understand watermarks.
-    private var witness: (any MeshWitness)? { (peer?.features ?? 0) & MarkFrame.feature == 0 ? nil : mesh.witness }
+    private var witness: (any MeshWitness)? { (peer?.features ?? 0) & WatermarkFrame.feature == 0 ? nil : mesh.witness }
 
     // MARK: Handshake
 
@@ -167,12 +167,12 @@ final class MeshLink: ByteStreamHandler {
                 return refuse("the cluster secret of '\(name)' is not this node's")
             }
             if let why = mesh.objectionToProven(self) { return refuse(why) }
-            if let witness, let peer { write(HandshakeFrame.mark(witness.mark(of: peer.node)).encoded()) }
+            if let witness, let peer { write(HandshakeFrame.watermark(witness.mark(of: peer.node)).encoded()) }
             if role == .acceptor {
                 sendProof()
                 if state == .awaitingProof { state = .awaitingReady }
             } else {
-                if let why = witness?.objection(toOwn: knownMark, knownBy: name) { return refuse(why) }
+                if let why = witness?.objection(toOwn: knownWatermark, knownBy: name) { return refuse(why) }
                 sendNow(HandshakeFrame.ready.encoded())
                 establish()
             }
@@ -180,10 +180,11 @@ final class MeshLink: ByteStreamHandler {
             // Another link may have been established since the proof. The dialler already considers this one to be up,
             // so it is too late for a refusal.
             if let why = mesh.objectionToProven(self) { return reset(why) }
-            if let why = witness?.objection(toOwn: knownMark, knownBy: name) { return reset(why) }
+            if let why = witness?.objection(toOwn: knownWatermark, knownBy: name) { return reset(why) }
             establish()
-        case (_, .mark(let mark)) where witness != nil && state == (role == .dialler ? .awaitingProof : .awaitingReady):
-            knownMark = mark
+        case (_, .watermark(let watermark))
+        where witness != nil && state == (role == .dialler ? .awaitingProof : .awaitingReady):
+            knownWatermark = watermark
         default: refuse("a handshake message out of order")
         }
     }
@@ -312,9 +313,9 @@ final class MeshLink: ByteStreamHandler {
     }
 
     /// Queues this node's watermark, if the peer supports watermarks.
-    func send(mark: [UInt8]) {
+    func send(watermark: [UInt8]) {
         guard state == .established, witness != nil else { return }
-        MarkFrame.encode(mark, into: &output)
+        WatermarkFrame.encode(watermark, into: &output)
         list()
     }
 
@@ -437,9 +438,9 @@ final class MeshLink: ByteStreamHandler {
                 if tls == nil { mesh.count(self) { $0.bytesIn += UInt64(size) } }
                 if isHandshake {
                     take(try HandshakeFrame(decoding: frame, version: mesh.identity.protocolVersion), frame)
-                } else if frame[PeerFrame.prefixBytes] == MarkFrame.tag, let witness {
-                    let mark = frame[(PeerFrame.prefixBytes + 1)...].prefix(MarkFrame.limit)
-                    witness.hear([UInt8](mark), from: node)
+                } else if frame[PeerFrame.prefixBytes] == WatermarkFrame.tag, let witness {
+                    let watermark = frame[(PeerFrame.prefixBytes + 1)...].prefix(WatermarkFrame.limit)
+                    witness.hear([UInt8](watermark), from: node)
                 } else {
                     let message = try PeerMessage(
                         decoding: UnsafeRawBufferPointer(rebasing: frame[PeerFrame.prefixBytes...])

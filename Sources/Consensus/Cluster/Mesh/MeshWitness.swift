@@ -7,25 +7,25 @@ import Primitives
 /// Called on the mesh's loop.
 package protocol MeshWitness: AnyObject {
     /// A node has announced its watermark (`Mesh.tell`).
-    func hear(_ mark: [UInt8], from node: NodeID)
+    func hear(_ watermark: [UInt8], from node: NodeID)
     /// The last watermark of a node, or empty if there is none.
     func mark(of node: NodeID) -> [UInt8]
     /// The peer `name` remembers this watermark of this node. Returns why the link must not come up, or nil.
-    func objection(toOwn mark: [UInt8], knownBy name: String) -> String?
+    func objection(toOwn watermark: [UInt8], knownBy name: String) -> String?
 }
 
 /// A watermark on an established link. It is framed like a peer message, with a tag that no peer message uses.
-enum MarkFrame {
+enum WatermarkFrame {
     /// Set in `Hello.features` by a node that supports watermarks.
     static let feature: UInt64 = 1 << 9
     static let tag: UInt8 = 0
     /// Maximum bytes of a watermark.
     static let limit = 64
 
-    static func encode(_ mark: [UInt8], into writer: inout ByteWriter) {
-        precondition(mark.count <= limit, "the watermark is too long")
-        writer.write(UInt32(mark.count + 1))
+    static func encode(_ watermark: [UInt8], into writer: inout ByteWriter) {
+        precondition(watermark.count <= limit, "the watermark is too long")
+        writer.write(UInt32(watermark.count + 1))
         writer.write(tag)
-        writer.writeRaw(mark)
+        writer.writeRaw(watermark)
     }
 }

@@ -4,7 +4,7 @@ import Primitives
 /// A fingerprint of every log entry in a data directory, by group.
 package struct LogFingerprints: Sendable {
     /// Identifies an entry, and is small enough to keep one for each entry of a log.
-    package struct Mark: Equatable, Sendable {
+    package struct Fingerprint: Equatable, Sendable {
         package var term: Term
         package var kind: EntryKind
         package var checksum: UInt32
@@ -15,9 +15,9 @@ package struct LogFingerprints: Sendable {
         package var first: LogIndex
         /// The commit index that the node has stored. The actual one may be higher.
         package var commit: LogIndex
-        package var marks: [Mark]
+        package var fingerprints: [Fingerprint]
 
-        package var last: LogIndex { first + LogIndex(marks.count) - 1 }
+        package var last: LogIndex { first + LogIndex(fingerprints.count) - 1 }
     }
 
     /// Sorted by group.
@@ -30,9 +30,9 @@ package struct LogFingerprints: Sendable {
         let directory = DataDirectory(root: root)
         var recoverer = Recoverer(disk, directory, LogSettings())
         if let damage = try recoverer.run().report.damages.first { throw StorageError.corrupt(damage) }
-        var marks = LogFingerprints()
+        var fingerprints = LogFingerprints()
         for log in recoverer.state.groups.sorted(by: { $0.group < $1.group }) where !log.isDiscarded {
-            var found = Group(group: log.group, first: log.first, commit: log.hardState.commit, marks: [])
+            var found = Group(group: log.group, first: log.first, commit: log.hardState.commit, fingerprints: [])
             for segment in log.segments {
                 let folder = "groups/\(DataDirectory.groupName(log.group, segment.header.incarnation))"
                 do throws(FileReadError) {
@@ -42,21 +42,21 @@ package struct LogFingerprints: Sendable {
                             // A segment may begin below the first retained entry, and may end with entries that were
                             // replaced.
                             guard entry.index == found.last + 1, entry.index <= segment.end else { continue }
-                            found.marks.append(Mark(entry))
+                            found.fingerprints.append(Fingerprint(entry))
                         }
                     }
                 } catch {
                     throw StorageError(error, "\(folder)/\(segment.name)")
                 }
             }
-            found.marks.append(contentsOf: log.memory.map(Mark.init))
-            marks.groups.append(found)
+            found.fingerprints.append(contentsOf: log.memory.map(Fingerprint.init))
+            fingerprints.groups.append(found)
         }
-        return marks
+        return fingerprints
     }
 }
 
-extension LogFingerprints.Mark {
+extension LogFingerprints.Fingerprint {
     init(_ entry: Entry) {
         self.init(term: entry.term, kind: entry.kind, checksum: CRC32C.checksum(entry.data))
     }
@@ -108,7 +108,7 @@ package struct LogComparison: Sendable {
         let known = min(a.commit, b.commit)
         entries += Int(end - from + 1)
         committed += known >= from ? Int(min(end, known) - from + 1) : 0
-        for index in from...end where a.marks[Int(index - a.first)] != b.marks[Int(index - b.first)] {
+        for index in from...end where a.fingerprints[Int(index - a.first)] != b.fingerprints[Int(index - b.first)] {
             differences.append(
                 Difference(group: a.group, index: index, logs: places, isCommitted: index <= known)
             )

@@ -242,7 +242,7 @@ struct Recoverer<D: Disk> {
         do throws(DecodeError) {
             let body = try bytes.withBytes { (raw) throws(DecodeError) in try header.body(raw, at: offset) }
             switch header.type {
-            case .mark: return .items([])
+            case .durablePosition: return .items([])
             case .batch: return .items(try RecordDecoder.items(body))
             case .checkpoint:
                 sawCheckpoint = true

@@ -23,8 +23,8 @@ struct EntryQueue: RandomAccessCollection, Sendable {
 
     subscript(position: Int) -> Entry {
         precondition(position >= 0 && position < count, "no such entry")
-        let place = position + removed
-        return chunks[place / EntryQueue.chunkSize].entries[place % EntryQueue.chunkSize]
+        let slot = position + removed
+        return chunks[slot / EntryQueue.chunkSize].entries[slot % EntryQueue.chunkSize]
     }
 
     mutating func append(contentsOf entries: ArraySlice<Entry>) {
@@ -49,9 +49,9 @@ struct EntryQueue: RandomAccessCollection, Sendable {
         chunks.removeFirst(wholeChunks)
         removed %= EntryQueue.chunkSize
         // Removed entries that remain in the first chunk no longer need their data.
-        for place in (wholeChunks > 0 ? 0 : former)..<removed {
-            chunks[0].bytes -= chunks[0].entries[place].storedBytes
-            chunks[0].entries[place].data = []
+        for slot in (wholeChunks > 0 ? 0 : former)..<removed {
+            chunks[0].bytes -= chunks[0].entries[slot].storedBytes
+            chunks[0].entries[slot].data = []
         }
     }
 

@@ -11,7 +11,7 @@ struct SealedFile: Sendable {
     /// Damaged files are renamed instead of removed.
     var isDamaged = false
     /// The file contains entries that retention has dropped, so it must not be reused.
-    var mustGo = false
+    var mustErase = false
 }
 
 /// The state of a `LogStore` that its writer's side and its maintenance side share, under a lock.

@@ -52,12 +52,12 @@ extension LogStore {
     @discardableResult
     package func writeStaged() throws(StorageError) -> UInt64 {
         let lsn = try emit()
-        writer.mark += 1
+        writer.batchNumber += 1
         return lsn
     }
 
-    /// Writes the staged record in the middle of a batch. It does not advance `mark`, so the staged ends of the logs
-    /// stay valid for the rest of the batch.
+    /// Writes the staged record in the middle of a batch. It does not advance `batchNumber`, so the staged ends of the
+    /// logs stay valid for the rest of the batch.
     private func emit() throws(StorageError) -> UInt64 {
         guard !writer.encoder.isEmpty else { return writer.nextLSN - 1 }
         do throws(StorageError) {
@@ -71,7 +71,7 @@ extension LogStore {
             try write(type: .batch)
         } catch {
             forgetStaged()
-            writer.mark += 1
+            writer.batchNumber += 1
             throw error
         }
         let staged = writer.staged
@@ -175,7 +175,7 @@ extension LogStore {
             writer.offset + RecordHeader.size <= writer.capacity
         else { return }
         defer { forgetStaged() }
-        try write(type: .mark)
+        try write(type: .durablePosition)
         let (lsn, end) = (writer.nextLSN - 1, writer.offset)
         shared.withLock { state in
             state.writtenLSN = lsn
@@ -215,16 +215,16 @@ extension LogStore {
     }
 
     private func stagedEnd(_ slot: Int) -> LogIndex? {
-        guard slot < writer.stagedMark.count, writer.stagedMark[slot] == writer.mark else { return nil }
+        guard slot < writer.stagedBatch.count, writer.stagedBatch[slot] == writer.batchNumber else { return nil }
         return writer.stagedLast[slot]
     }
 
     private func setStagedEnd(_ slot: Int, _ last: LogIndex) {
-        while writer.stagedMark.count <= slot {
-            writer.stagedMark.append(0)
+        while writer.stagedBatch.count <= slot {
+            writer.stagedBatch.append(0)
             writer.stagedLast.append(0)
         }
-        writer.stagedMark[slot] = writer.mark
+        writer.stagedBatch[slot] = writer.batchNumber
         writer.stagedLast[slot] = last
     }
 
@@ -430,7 +430,7 @@ extension LogStore {
         var file: DiskFile?
         do throws(DiskError) {
             // A recycled file still contains its old records. The new salt makes them invalid.
-            if recycling, !shared.withLock({ $0.sealed.contains { $0.mustGo } }) {
+            if recycling, !shared.withLock({ $0.sealed.contains { $0.mustErase } }) {
                 do throws(DiskError) {
                     try disk.rename(directory.spare, to: directory.newFile)
                     isRecycled = true

@@ -20,7 +20,7 @@ extension LogStore {
         shared.withLock { state in
             state.holdsDropped = false
             state.mayCut = true
-            for file in state.sealed.indices { state.sealed[file].mustGo = true }
+            for file in state.sealed.indices { state.sealed[file].mustErase = true }
         }
     }
 }
@@ -34,8 +34,8 @@ extension LogState {
             guard let head = log.segments.first, head.first < log.floor, log.floor <= head.end, !head.isDamaged else {
                 continue
             }
-            let isMostlyOver = log.floor - head.first > head.end - log.floor
-            guard isMostlyOver || head.fileBytes <= settings.cutLimit else { continue }
+            let isMostlyDropped = log.floor - head.first > head.end - log.floor
+            guard isMostlyDropped || head.fileBytes <= settings.cutLimit else { continue }
             return MergeRun(
                 slot: slot,
                 group: log.group,

@@ -120,7 +120,7 @@ extension LogStore {
     /// an older file that came back after a newer one was removed would roll back the logs.
     private func retire(_ file: SealedFile) throws(StorageError) {
         let path = "\(directory.wal)/\(file.name)"
-        if file.mustGo {
+        if file.mustErase {
             try maintain { () throws(DiskError) in
                 do throws(DiskError) { try disk.remove(directory.spare) } catch  where error.code == ENOENT {}
             }
@@ -129,7 +129,7 @@ extension LogStore {
             do throws(DiskError) {
                 if file.isDamaged {
                     try disk.rename(path, to: path + ".damaged")
-                } else if !file.mustGo, settings.spareFiles > 0, try !disk.exists("spare", in: directory.wal) {
+                } else if !file.mustErase, settings.spareFiles > 0, try !disk.exists("spare", in: directory.wal) {
                     try disk.rename(path, to: directory.spare)
                 } else {
                     try disk.remove(path)

@@ -16,10 +16,10 @@ extension LogStore {
         var left = maxBytes
         var next = from
         while next <= upTo, entries.isEmpty || left > 0 {
-            let place = try locked { (state) throws(StorageError) in
+            let location = try locked { (state) throws(StorageError) in
                 state.locate(group, next, upTo: upTo, maxBytes: entries.isEmpty ? max(1, left) : left)
             }
-            switch place {
+            switch location {
             case .nowhere: return entries
             case .memory(let found):
                 assert(found.first?.index == next, "a read has no gap between segments and memory")
@@ -63,14 +63,14 @@ extension LogStore {
 }
 
 /// Where an entry is stored.
-enum EntryPlace: Sendable {
+enum EntryLocation: Sendable {
     case nowhere
     case memory([Entry])
     case segment(Segment, slot: Int)
 }
 
 extension LogState {
-    func locate(_ group: GroupID, _ index: LogIndex, upTo: LogIndex, maxBytes: Int) -> EntryPlace {
+    func locate(_ group: GroupID, _ index: LogIndex, upTo: LogIndex, maxBytes: Int) -> EntryLocation {
         guard let slot = slots[group] else { return .nowhere }
         let log = groups[slot]
         guard index >= log.first, index > 0, index <= log.last else { return .nowhere }

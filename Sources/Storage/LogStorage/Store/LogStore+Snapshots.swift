@@ -117,8 +117,8 @@ extension GroupLog {
     /// Adds a durable snapshot. Returns the names of the snapshots that are no longer kept.
     mutating func addSnapshot(_ index: LogIndex, _ term: Term, keeping count: Int) -> [String] {
         snapshots.removeAll { $0.index == index && $0.term == term }
-        let place = snapshots.firstIndex { $0.index < index } ?? snapshots.count
-        snapshots.insert((index, term), at: place)
+        let position = snapshots.firstIndex { $0.index < index } ?? snapshots.count
+        snapshots.insert((index, term), at: position)
         let removed = snapshots.dropFirst(count).map { DataDirectory.snapshotName($0.index, $0.term) }
         snapshots.removeLast(removed.count)
         return removed

@@ -44,10 +44,10 @@ package final class LogStore<D: Disk>: @unchecked Sendable {
         var unsynced: [LogIndex] = []
         var unsyncedSlots: [Int] = []
         var staged: [(slot: Int, item: StoredItem, entries: ArraySlice<Entry>)] = []
-        /// By slot: the last index of the log including staged items. Only valid if `stagedMark` equals `mark`.
+        /// By slot: the last index of the log including staged items. Only valid if `stagedBatch` equals `batchNumber`.
         var stagedLast: [LogIndex] = []
-        var stagedMark: [UInt64] = []
-        var mark: UInt64 = 1
+        var stagedBatch: [UInt64] = []
+        var batchNumber: UInt64 = 1
         var salts: Xoshiro256
     }
 

@@ -70,18 +70,24 @@ struct SegmentReader<D: Disk>: ~Copyable {
         else { throw .damaged(offset: 0) }
         do throws(FileReadError) {
             let trailerOffset = size - SegmentFooter.trailerSize
-            let place = try decode(at: trailerOffset, count: SegmentFooter.trailerSize) { (raw) throws(DecodeError) in
+            let location = try decode(at: trailerOffset, count: SegmentFooter.trailerSize) {
+                (raw) throws(DecodeError) in
                 try SegmentFooter.locate(trailer: raw, fileSize: size)
             }
-            let footer = try decode(at: place.offset, count: place.length) { (raw) throws(DecodeError) in
-                try SegmentFooter.decode(raw, checksum: place.checksum, header: header, footerOffset: place.offset)
+            let footer = try decode(at: location.offset, count: location.length) { (raw) throws(DecodeError) in
+                try SegmentFooter.decode(
+                    raw,
+                    checksum: location.checksum,
+                    header: header,
+                    footerOffset: location.offset
+                )
             }
             return (
                 Segment(
                     name: name,
                     header: header,
                     footer: footer,
-                    footerOffset: place.offset,
+                    footerOffset: location.offset,
                     fileBytes: size,
                     end: header.last
                 ), false

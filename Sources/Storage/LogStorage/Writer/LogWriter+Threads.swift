@@ -54,7 +54,7 @@ extension LogWriter {
                 holdBack()
                 // Several appends arrived during the last sync. Delaying the next one a little lets it cover many more.
                 gatherUntil =
-                    batch.count >= LogWriter.companions ? monotonicNow() + store.settings.commitDelay : .zero
+                    batch.count >= LogWriter.commitSiblings ? monotonicNow() + store.settings.commitDelay : .zero
                 let (left, outcomes) = write(batch, isDirty: syncBy != nil)
                 switch left {
                 case .nothing: syncBy = nil
@@ -69,7 +69,7 @@ extension LogWriter {
                     return ((), false)
                 }
                 for (submission, outcome) in zip(batch, outcomes) { submission.completion(outcome) }
-                if store.needsFlush { wakeKeeper() }
+                if store.needsFlush { wakeMaintenance() }
             case .timers:
                 let now = monotonicNow()
                 if let due = syncBy, due <= now {
@@ -86,7 +86,7 @@ extension LogWriter {
                     // appends.
                     syncBy = syncBesideAppends()
                     cleanBy = clean()
-                    wakeKeeper()
+                    wakeMaintenance()
                 }
             case .again: break
             case nil:
@@ -105,17 +105,17 @@ extension LogWriter {
             fail(error)
             next = monotonicNow() + store.settings.cleanAfter
         }
-        func appoint() {
+        func schedule() {
             inbox.with { inbox in
                 inbox.cleanBy = next
                 return ((), false)
             }
         }
-        appoint()
+        schedule()
         if next == nil, store.holdsDropped {
             // Something was dropped during the cleaning. It did not set a timer, because the old one was still set.
             next = monotonicNow() + store.settings.cleanAfter
-            appoint()
+            schedule()
         }
         return next
     }
@@ -140,7 +140,7 @@ extension LogWriter {
         }
         guard let outcome else { return }
         submission.completion(outcome)
-        if store.needsFlush { wakeKeeper() }
+        if store.needsFlush { wakeMaintenance() }
     }
 
     /// Writes the next entry of a group on the caller's thread. Returns false if it would have to wait for other writes
@@ -149,7 +149,7 @@ extension LogWriter {
         -> Bool
     {
         let bytes = entry.data.count + 16
-        guard policy != .always, bytes <= LogWriter.bytesAtOnce else { return false }
+        guard policy != .always, bytes <= LogWriter.maxInlineBytes else { return false }
         let now = monotonicNow()
         guard inbox.with({ ($0.takeCallersTurn(at: now), false) }) else { return false }
         var isWritten = false
@@ -162,7 +162,7 @@ extension LogWriter {
             }
         }
         inbox.with { ((), $0.endCallersTurn(isDirty: isWritten && policy == .everysecond)) }
-        if store.needsFlush { wakeKeeper() }
+        if store.needsFlush { wakeMaintenance() }
         return isWritten
     }
 
@@ -202,9 +202,9 @@ extension LogWriter {
     private func holdBack() {
         guard store.sealedFiles > store.settings.sealedFileLimit else { return }
         while store.sealedFiles > store.settings.sealedFileLimit {
-            wakeKeeper()
+            wakeMaintenance()
             let isStuck = inbox.wait(until: monotonicNow() + .milliseconds(20)) { inbox -> Bool? in
-                inbox.keeperFailure != nil || inbox.keeperWaits ? true : nil
+                inbox.maintenanceFailure != nil || inbox.maintenanceWaits ? true : nil
             }
             if isStuck == true { return }
         }
@@ -317,7 +317,7 @@ extension LogWriter {
         guard store.isNearlyFull else { return }
         // If the disk is full, appends will find out.
         do throws(StorageError) { try store.beginFile() } catch { fail(error) }
-        wakeKeeper()
+        wakeMaintenance()
     }
 
     /// Waits until no caller is writing.
@@ -345,7 +345,7 @@ extension LogWriter {
         }
     }
 
-    func wakeKeeper() {
+    func wakeMaintenance() {
         chores.with { chores in
             chores.mayFlush = true
             return ((), true)
@@ -361,7 +361,7 @@ extension LogWriter {
         case stop
     }
 
-    func keep() {
+    func runMaintenance() {
         var retryAt: Instant?
         while true {
             let now = monotonicNow()
@@ -403,14 +403,14 @@ extension LogWriter {
             let flushed = try store.flushStep()
             if !flushed.isEmpty { onFlush(flushed) }
             inbox.with { inbox in
-                inbox.keeperFailure = nil
+                inbox.maintenanceFailure = nil
                 return ((), true)
             }
             return nil
         } catch {
             fail(error)
             inbox.with { inbox in
-                inbox.keeperFailure = error
+                inbox.maintenanceFailure = error
                 return ((), true)
             }
             // A damaged segment is skipped from now on. Other errors are retried after a delay.

@@ -22,10 +22,10 @@ package final class LogWriter: Sendable {
     /// The writer records the durable position after being idle for this long.
     static let pause = Interval.milliseconds(100)
     /// A batch with this many submissions shows that more are on their way.
-    static let companions = 4
+    static let commitSiblings = 4
     static let everySecond = Interval.seconds(1)
     /// Larger appends, in bytes of entries, are always written by the writer's thread.
-    package static let bytesAtOnce = 64 << 10
+    package static let maxInlineBytes = 64 << 10
 
     struct Submission: Sendable {
         var work: Work
@@ -47,9 +47,9 @@ package final class LogWriter: Sendable {
         /// Arrival time of the oldest submission that is being written.
         var oldestInFlight: Instant?
         /// The maintenance thread's last error, which prevents it from freeing write-ahead files.
-        var keeperFailure: StorageError?
+        var maintenanceFailure: StorageError?
         /// The maintenance thread is waiting for the writer, so the writer must not wait for it.
-        var keeperWaits = false
+        var maintenanceWaits = false
         /// Which thread is using the writer's side of the store.
         var turn = Turn.nobodys
         /// The writer is waiting until a caller has finished its write.
@@ -123,7 +123,7 @@ package final class LogWriter: Sendable {
         self.onFailure = onFailure
         threads.withLock { threads in
             threads.append(WorkerThread { self.write() })
-            threads.append(WorkerThread { self.keep() })
+            threads.append(WorkerThread { self.runMaintenance() })
         }
         if store.holdsDropped { scheduleCleaning() }
     }
@@ -146,7 +146,7 @@ package final class LogWriter: Sendable {
             bytes: bytes,
             completion: completion
         )
-        let mayWrite = policy != .always && bytes <= LogWriter.bytesAtOnce
+        let mayWrite = policy != .always && bytes <= LogWriter.maxInlineBytes
         let outcome = inbox.with { inbox -> (Taken, Bool) in
             guard !inbox.isStopping else { return (.refused, false) }
             if mayWrite, inbox.takeCallersTurn(at: submission.arrived) { return (.callersTurn, false) }
@@ -200,7 +200,7 @@ package final class LogWriter: Sendable {
     package func sealFile(completion: @escaping Completion<Void>) {
         request(completion) { (_) throws(StorageError) in
             try self.onWriter { (store) throws(StorageError) in try store.beginFile() }
-            self.wakeKeeper()
+            self.wakeMaintenance()
         }
     }
 
@@ -209,7 +209,7 @@ package final class LogWriter: Sendable {
         _ work: @escaping @Sendable () -> Result,
         completion: @escaping @Sendable (Result) -> Void
     ) {
-        WorkerThread.startBehindOthers { completion(work()) }
+        WorkerThread.startAtLowPriority { completion(work()) }
     }
 
     /// See `LogStore.newestSnapshot`.
@@ -361,9 +361,9 @@ package final class LogWriter: Sendable {
         }
     }
 
-    private func setKeeperWaits(_ waits: Bool) {
+    private func setMaintenanceWaits(_ waits: Bool) {
         inbox.with { inbox in
-            inbox.keeperWaits = waits
+            inbox.maintenanceWaits = waits
             return ((), true)
         }
     }
@@ -373,8 +373,8 @@ package final class LogWriter: Sendable {
         _ body: @escaping @Sendable (any LogBackend) throws(StorageError) -> T
     ) throws(StorageError) -> T {
         let answer = Monitor<Result<T, StorageError>?>(nil)
-        setKeeperWaits(true)
-        defer { setKeeperWaits(false) }
+        setMaintenanceWaits(true)
+        defer { setMaintenanceWaits(false) }
         submit(
             .change { store in
                 let result: Result<T, StorageError>

@@ -49,7 +49,7 @@ package struct WorkerThread: @unchecked Sendable {
     }
 
     /// Runs `body` on a low-priority thread, and does not wait for it.
-    static func startBehindOthers(_ body: @escaping @Sendable () -> Void) {
+    static func startAtLowPriority(_ body: @escaping @Sendable () -> Void) {
         let started = WorkerThread {
             vencejo_give_way()
             body()
