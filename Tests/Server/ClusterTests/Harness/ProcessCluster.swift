@@ -47,7 +47,7 @@ final class ProcessCluster: Sendable {
         var partitions = 8
         var secret = "a-secret-of-the-tests-only"
         /// TOML after `[cluster]`'s own keys. Nodes have several shards, as on real servers.
-        var clusterKeys = "threads = " + (ProcessInfo.processInfo.environment["VENCEJO_TEST_SHARDS"] ?? "3")
+        var clusterKeys = ProcessCluster.usualShards
         /// TOML of further sections.
         var sections = ""
         /// Where each node keeps its data; nil = in the test's directory.
@@ -61,6 +61,11 @@ final class ProcessCluster: Sendable {
         var environment: [String: String] = [:]
         var logLevel = "info"
     }
+
+    /// The shards of each node, from a list such as "96,3". The last number holds for all further nodes.
+    private static let shards = (ProcessInfo.processInfo.environment["VENCEJO_TEST_SHARDS"] ?? "3")
+        .components(separatedBy: ",")
+    private static let usualShards = "threads = " + shards[shards.count - 1]
 
     private struct Running {
         var child: ChildProcess?
@@ -227,6 +232,10 @@ final class ProcessCluster: Sendable {
         arguments: [String]? = nil,
         program: String? = nil
     ) throws -> ChildProcess {
+        var environment = environment
+        if index < Self.shards.count - 1, options.clusterKeys.hasPrefix(Self.usualShards) {
+            environment.merge(["VENCEJO_CLUSTER_THREADS": Self.shards[index]]) { own, _ in own }
+        }
         let child = try launch(
             arguments
                 ?? [
@@ -376,10 +385,10 @@ final class ProcessCluster: Sendable {
         return try await VencejoClient.connect(order.map { nodes[$0].url }, settings: settings)
     }
 
-    /// The sum of a metric over its labels. Nil if the node does not have it.
-    func metric(_ name: String, of index: Int) async throws -> Double? {
+    /// The sum of a metric's samples, or of those with `label`. Nil if the node has none.
+    func metric(_ name: String, of index: Int, label: String = "") async throws -> Double? {
         let values = try await admin(index).get("/metrics").text.split(separator: "\n")
-            .filter { $0.hasPrefix(name + "{") }.compactMap {
+            .filter { $0.hasPrefix(name + "{") && (label.isEmpty || $0.contains(label)) }.compactMap {
                 $0.split(separator: " ").last.flatMap(Double.init)
             }
         return values.isEmpty ? nil : values.reduce(0, +)

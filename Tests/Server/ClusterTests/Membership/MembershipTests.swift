@@ -58,7 +58,7 @@ extension RealProcesses {
                     }
                     why = "\(name): " + (problem(report, names) ?? "another placement than the others'")
                     if problem(report, names) != nil { return false }
-                    let alive = try? await metric(cluster, index, "gossip_members", #"state="alive""#)
+                    let alive = try? await cluster.metric("gossip_members", of: index, label: #"state="alive""#)
                     if alive != Double(names.count) {
                         why = "\(name) hears gossip of \(alive ?? -1) nodes"
                         return false
@@ -118,17 +118,6 @@ extension RealProcesses {
             #expect(report.isValid, "\(report.violations.prefix(10))")
             #expect(load.recorder.failures == [])
             #expect(report.statistics.declaredGaps == 0 && report.statistics.acknowledged > 100)
-        }
-
-        /// The sum of a counter's samples that have `label`.
-        private static func metric(_ cluster: ProcessCluster, _ index: Int, _ name: String, _ label: String = "")
-            async throws -> Double
-        {
-            let text = try await cluster.admin(index).get("/metrics").text
-            return text.split(separator: "\n").reduce(0) { sum, line in
-                guard line.hasPrefix(name + "{"), label.isEmpty || line.contains(label) else { return sum }
-                return sum + (line.split(separator: " ").last.flatMap { Double($0) } ?? 0)
-            }
         }
 
         // MARK: Join
@@ -416,7 +405,7 @@ extension RealProcesses {
 
                 try cluster.start(3, join: 0, secret: "a-secret-that-nobody-else-has")
                 let isCounted = try await eventually(within: 30) {
-                    try await Self.metric(cluster, 0, "gossip_refused_total", #"reason="unknown_key""#) > 2
+                    try await cluster.metric("gossip_refused_total", of: 0, label: #"reason="unknown_key""#) ?? 0 > 2
                 }
                 #expect(isCounted, "its seed throws its packets away and says so")
                 for index in [0, 1, 2] {
@@ -533,7 +522,7 @@ extension RealProcesses {
             async throws -> Double
         {
             var sum = 0.0
-            for index in nodes { sum += try await metric(cluster, index, name, label) }
+            for index in nodes { sum += try await cluster.metric(name, of: index, label: label) ?? 0 }
             return sum
         }
 
