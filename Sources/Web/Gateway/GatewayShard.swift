@@ -73,7 +73,7 @@ extension GatewayShard {
     }
     @discardableResult
     package func use(_ revocations: Revocations) -> [[UInt8]: Timestamp] { edge.use(revocations) }
-    package func use(_ authority: any ClientAuthorizer) { edge.authority = authority }
+    package func use(_ authorizer: any ClientAuthorizer) { edge.authorizer = authorizer }
 
     /// Carries out the broker's directives for this shard's connections.
     package func handle(_ directives: [EdgeDirective]) { edge.handle(directives) }

@@ -60,7 +60,7 @@ package final class ClientConnection: ByteStreamHandler {
         state = .session(session)
         // The code if the connection breaks without a close.
         closeCode = CloseCode.abnormal.rawValue
-        edge.begin(session)
+        edge.add(session)
     }
 
     /// Takes a place of the client's address. Returns false if there is none left.

@@ -57,8 +57,8 @@ extension ClientSession {
         membership.hasToken = true
         membership.details = claims.details[membership.name] ?? RoomDetails()
         membership.tokenEnd = claims.end
-        membership.tokenDeadline = edge.deadline(of: claims)
-        edge.arm(connection, at: membership.tokenDeadline)
+        membership.tokenDeadline = edge.authenticator.deadline(of: claims)
+        edge.timers.arm(connection, at: membership.tokenDeadline)
     }
 
     final func membership(_ name: RoomName, for number: UInt64, isServerSide: Bool) -> Membership {
@@ -88,7 +88,7 @@ extension ClientSession {
 
     /// Answers a subscription in place of the broker, because its namespace has no place left.
     final func refuseForQuota(_ membership: Membership) {
-        edge.deny(.read, membership.name, to: identity, because: .namespaceQuota)
+        edge.policy.deny(.read, membership.name, to: identity, because: .namespaceQuota)
         joined(membership.pending ?? 0, membership.name, .failure(.namespaceFull))
     }
 }

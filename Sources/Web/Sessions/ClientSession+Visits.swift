@@ -47,7 +47,7 @@ extension ClientSession {
     private final func stopFollowing(_ membership: Membership) {
         guard membership.followsRoster else { return }
         edge.rosterMaps[membership.name]?.followers.remove(id)
-        edge.presencePushes.cancel(membership.name, of: id)
+        edge.presence.discardBacklog(in: membership.name, of: id)
     }
 
     private final func endStay(_ membership: Membership, _ reason: StaticString) {

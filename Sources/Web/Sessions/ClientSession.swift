@@ -87,15 +87,15 @@ class ClientSession {
         let address = identity.address
         identity = Identity(claims)
         identity.address = address
-        tokenDeadline = edge.deadline(of: claims)
-        edge.arm(connection, at: tokenDeadline)
+        tokenDeadline = edge.authenticator.deadline(of: claims)
+        edge.timers.arm(connection, at: tokenDeadline)
     }
 
     /// A backend says when the client's token ends. Nil: never.
     final func moveTokenEnd(to end: Timestamp?) {
         if let end, end <= edge.wall { return close(.expired) }
-        tokenDeadline = edge.deadline(ofTokenUntil: end)
-        edge.arm(connection, at: tokenDeadline)
+        tokenDeadline = edge.authenticator.deadline(ofTokenUntil: end)
+        edge.timers.arm(connection, at: tokenDeadline)
     }
 
     /// The client has the data that belongs to it in this room, and gets it once.
@@ -109,7 +109,7 @@ class ClientSession {
     // MARK: Overridden by the protocols
 
     /// The id by which other clients and backends know the connection.
-    var connectionID: [UInt8] { edge.clientID(of: id) }
+    var connectionID: [UInt8] { edge.clientIDs.derived(from: id) }
     /// A backend puts the client into a room. Returns false if the client cannot be in rooms yet.
     func receive(_ subscription: ServerSubscription) -> Bool { false }
     /// A backend takes the client out of a room. Returns false if it was not there.
@@ -217,7 +217,7 @@ class ClientSession {
     /// A reply was sent. Paused input may continue after the current directive.
     final func answered() {
         outstanding -= 1
-        if connection.isReadingPaused || hasPausedInput { edge.resume(self) }
+        if connection.isReadingPaused || hasPausedInput { edge.deferred.resume(self) }
     }
 
     /// Handles the input that waited for replies. Must not be called from `take`.
@@ -231,12 +231,12 @@ class ClientSession {
     final func publishRefusal(of room: RoomName, bytes: Int, isKeyed: Bool = false) -> ClientError? {
         let isAllowed = memberships.contains { $0.details.mayPublish && $0.name == room }
         let publisher = isAllowed ? identity.asPublisher : identity
-        return edge.publishRefusal(of: room, bytes: bytes, isKeyed: isKeyed, by: publisher, &allowance)?.error
+        return edge.policy.publishRefusal(of: room, bytes: bytes, isKeyed: isKeyed, by: publisher, &allowance)?.error
     }
 
     /// The same for something that only counts towards the rates.
     final func rateRefusal(in room: RoomName) -> ClientError? {
-        edge.rateRefusal(in: room, namespace: edge.namespaces.row(of: room), by: identity, &allowance)
+        edge.policy.rateRefusal(in: room, namespace: edge.namespaces.row(of: room), by: identity, &allowance)
     }
 
     // MARK: Rooms
@@ -248,7 +248,7 @@ class ClientSession {
         guard !hasEnded else { return }
         memberships.append(membership)
         guard connection.takePlace(inNamespace: membership.namespace) else { return refuseForQuota(membership) }
-        edge.audit(.read, membership.name, by: identity)
+        edge.policy.audit(.read, membership.name, by: identity)
         edge.broker.subscribe(
             RequestToken(session: id, command: membership.pending ?? 0),
             room: membership.name,
@@ -261,7 +261,7 @@ class ClientSession {
     @discardableResult
     final func enter(_ name: RoomName, _ success: Hubs.SubscribeResult) -> Membership? {
         guard let row = memberships.firstIndex(where: { $0.name == name }) else { return nil }
-        edge.note(success.room, name, epoch: success.epoch, isStored: success.isStored)
+        edge.dispatcher.register(success.room, name: name, epoch: success.epoch, isStored: success.isStored)
         memberships[row].room = success.room
         joinedNamespace(memberships[row].namespace)
         entered(memberships[row], success)
@@ -270,7 +270,7 @@ class ClientSession {
     }
 
     final func deliver(_ publications: ArraySlice<Publication>, room: HubRoomID) {
-        for publication in publications { edge.deliver(publication, room: room, to: self) }
+        for publication in publications { edge.dispatcher.deliver(publication, room: room, to: self) }
     }
 
     /// Leaves a room. Its queued messages are removed, so that none is delivered after a new subscription.
@@ -293,7 +293,7 @@ class ClientSession {
     final func giveWay(_ row: Int) -> Membership.Stay {
         let given = memberships.remove(at: row)
         leftNamespace(given.namespace)
-        if given.room >= 0, edge.rooms[given.room]?.isStored == true {
+        if given.room >= 0, edge.dispatcher.rooms[given.room]?.isStored == true {
             spill()
             if let next = forget(given.room) { edge.broker.pause(id, given.room, nextOffset: next) }
         }
@@ -316,8 +316,8 @@ class ClientSession {
     private final func forget(_ room: HubRoomID) -> UInt64? {
         left(room)
         pausedRooms.removeAll { $0 == room }
-        if !edge.presencePushes.isEmpty, let name = edge.rooms[room]?.name {
-            edge.presencePushes.cancel(RoomName(name), of: id)
+        if edge.presence.hasBacklog, let name = edge.dispatcher.rooms[room]?.name {
+            edge.presence.discardBacklog(in: RoomName(name), of: id)
         }
         guard let backlog else { return nil }
         let before = backlog.bytes
@@ -359,7 +359,7 @@ class ClientSession {
     }
 
     final func enqueue(_ frame: OutboundFrame) {
-        if !edge.delivery.give(frame, to: id.slot) { enqueueBehind(frame) }
+        if !edge.dispatcher.delivery.give(frame, to: id.slot) { enqueueBehind(frame) }
     }
 
     final func isPaused(_ room: HubRoomID) -> Bool { pausedRooms.contains(room) }
@@ -371,7 +371,7 @@ class ClientSession {
     final func enqueueBehind(_ frame: OutboundFrame) {
         guard !hasEnded else { return }
         if frame.isStored, pausedRooms.contains(frame.room) { return }
-        if writeEarly(), edge.delivery.give(frame, to: id.slot) { return }
+        if writeEarly(), edge.dispatcher.delivery.give(frame, to: id.slot) { return }
         guard !hasEnded else { return }
         // A session that leaves still gets what is queued. Later messages that do not fit are left to the client's next
         // node.
@@ -393,20 +393,20 @@ class ClientSession {
             } else if frame.isStored {
                 return pause(frame.room, nextOffset: frame.offset)
             } else if frame.isReply {
-                return edge.closeLater(self, .slow)
+                return edge.deferred.close(self, with: .slow)
             } else {
                 return countDrop(frame.room)
             }
         }
         queue.append(frame)
-        edge.delivery.mark(id.slot)
+        edge.dispatcher.delivery.mark(id.slot)
     }
 
     /// If the connection is writable, a full list is written before the end of the turn, so that a burst does not cause
     /// drops. Returns false if the connection has not taken all of it.
     private final func writeEarly() -> Bool {
         guard backlog == nil, !isHeld, isWritable else { return false }
-        let list = edge.delivery.take(id.slot)
+        let list = edge.dispatcher.delivery.take(id.slot)
         guard !list.isEmpty else { return false }
         writeList(list)
         hasUnflushed = false
@@ -416,17 +416,17 @@ class ClientSession {
     }
 
     /// The number of bytes that wait to be written, including those of this turn.
-    final var waitingBytes: Int { (backlog?.bytes ?? 0) + edge.delivery.bytes(for: id.slot) }
+    final var waitingBytes: Int { (backlog?.bytes ?? 0) + edge.dispatcher.delivery.bytes(for: id.slot) }
 
     /// Moves this turn's list to the queue, ahead of later frames.
     private final func spill() {
-        let list = edge.delivery.take(id.slot)
+        let list = edge.dispatcher.delivery.take(id.slot)
         if !list.isEmpty { spill(list) }
     }
 
     private final func spill(_ list: FrameList) {
         let queue = openBacklog()
-        for frame in edge.delivery.frames(of: list) {
+        for frame in edge.dispatcher.delivery.frames(of: list) {
             queue.append(frame)
             edge.metrics.queuedBytes += frame.count
         }
@@ -437,7 +437,7 @@ class ClientSession {
         if let backlog { return backlog }
         let queue = OutboundQueue()
         backlog = queue
-        edge.delivery.setDirect(id.slot, false)
+        edge.dispatcher.delivery.setDirect(id.slot, false)
         return queue
     }
 
@@ -452,7 +452,7 @@ class ClientSession {
     private final func countDrop(_ room: HubRoomID) {
         droppedRoom = droppedCount == 0 || droppedRoom == room ? room : -1
         droppedCount += 1
-        edge.metrics.drop(edge.rooms[room]?.deliveryClass ?? .bestEffort, .slow)
+        edge.metrics.drop(edge.dispatcher.rooms[room]?.deliveryClass ?? .bestEffort, .slow)
     }
 
     /// From now on, all output waits for a reply that is still to be made.
@@ -465,7 +465,7 @@ class ClientSession {
     final func release() {
         guard isHeld else { return }
         isHeld = false
-        edge.delivery.mark(id.slot)
+        edge.dispatcher.delivery.mark(id.slot)
         edge.finishInput()
     }
 
@@ -490,14 +490,14 @@ class ClientSession {
     }
 
     private final func writeList(_ list: FrameList) {
-        let bytes = edge.delivery.bytes(of: list)
-        let count = edge.delivery.count(of: list)
+        let bytes = edge.dispatcher.delivery.bytes(of: list)
+        let count = edge.dispatcher.delivery.count(of: list)
         edge.metrics.messagesSent &+= UInt64(count)
         // Large frames are not copied into one buffer, unless many connections share it.
-        if count == 1 || bytes <= (edge.delivery.isShared(list) ? 64 << 10 : ClientSession.joinedBytes) {
-            return write(edge.delivery.joined(list))
+        if count == 1 || bytes <= (edge.dispatcher.delivery.isShared(list) ? 64 << 10 : ClientSession.joinedBytes) {
+            return write(edge.dispatcher.delivery.joined(list))
         }
-        for frame in edge.delivery.frames(of: list) { write(frame.bytes) }
+        for frame in edge.dispatcher.delivery.frames(of: list) { write(frame.bytes) }
     }
 
     private static let joinedBytes = 16 << 10
@@ -520,10 +520,10 @@ class ClientSession {
         edge.metrics.queuedBytes -= before - queue.bytes
         guard queue.isEmpty, isWritable else { return }
         backlog = nil
-        edge.delivery.setDirect(id.slot, true)
+        edge.dispatcher.delivery.setDirect(id.slot, true)
         if droppedCount > 0 {
             var frame: [UInt8] = []
-            let room = droppedRoom.flatMap { edge.rooms[$0]?.name } ?? []
+            let room = droppedRoom.flatMap { edge.dispatcher.rooms[$0]?.name } ?? []
             FrameWriter.append(format.opcode, lengthHint: 96, to: &frame) {
                 appendDropped(droppedCount, room: room, to: &$0)
             }
@@ -547,18 +547,18 @@ class ClientSession {
         self.isWritable = isWritable
         guard !hasEnded else { return }
         noteWritability()
-        if isWritable, backlog != nil { edge.delivery.mark(id.slot) }
+        if isWritable, backlog != nil { edge.dispatcher.delivery.mark(id.slot) }
     }
 
     private final func noteWritability() {
         if isWritable {
             stalledSince = nil
-            if backlog == nil { edge.delivery.setDirect(id.slot, true) }
+            if backlog == nil { edge.dispatcher.delivery.setDirect(id.slot, true) }
         } else {
-            edge.delivery.setDirect(id.slot, false)
+            edge.dispatcher.delivery.setDirect(id.slot, false)
             if stalledSince == nil {
                 stalledSince = edge.now
-                edge.arm(connection, at: edge.now + edge.configuration.slowTimeout)
+                edge.timers.arm(connection, at: edge.now + edge.configuration.slowTimeout)
             }
         }
     }
@@ -567,8 +567,8 @@ class ClientSession {
 
     /// Schedules the first ping.
     final func beginHeartbeat() {
-        nextPing = edge.firstPing(heartbeat)
-        edge.arm(connection, at: min(nextPing, connection.idleDeadline))
+        nextPing = edge.timers.firstPing(heartbeat)
+        edge.timers.arm(connection, at: min(nextPing, connection.idleDeadline))
     }
 
     /// The client has joined a room of this namespace, whose heartbeat is used if it is tighter.
@@ -578,7 +578,7 @@ class ClientSession {
         // The next ping moves forward. The deadline for a pending pong stays the same.
         guard nextPing < .distantFuture else { return }
         nextPing = min(nextPing, edge.now + wanted.pingInterval)
-        edge.arm(connection, at: nextPing)
+        edge.timers.arm(connection, at: nextPing)
     }
 
     /// The client has left a room of this namespace. The tightest heartbeat of the remaining rooms is used.
@@ -632,7 +632,11 @@ class ClientSession {
     final func close(_ disconnect: Disconnect, waitsForPeer: Bool = true) {
         guard !hasEnded else { return }
         if let refusal = ClientRefusal(closing: disconnect.code) {
-            edge.note(refusal, "closed with code \(disconnect.code), \(disconnect.reason)", client: name)
+            edge.context.recordRefusal(
+                refusal,
+                "closed with code \(disconnect.code), \(disconnect.reason)",
+                client: name
+            )
         }
         depart(code: disconnect.code, reason: disconnect.reason)
         let code = CloseCode(disconnect.code)
@@ -645,7 +649,7 @@ class ClientSession {
     /// this.
     private final func finish(with frame: [UInt8], code: CloseCode, waitsForPeer: Bool) {
         isHeld = false
-        flush(edge.delivery.take(id.slot))
+        flush(edge.dispatcher.delivery.take(id.slot))
         guard !hasEnded else { return }
         if backlog == nil || isWritable { stream.write(frame) }
         stream.flush()
@@ -660,7 +664,7 @@ class ClientSession {
         backlog = nil
         memberships = []
         ended()
-        edge.end(self)
+        edge.remove(self)
     }
 
     /// Releases the state of the protocol.

@@ -169,7 +169,7 @@ struct PresenceTests {
 
     @Test("the id of a client is a UUID of version 4")
     func clientID() {
-        let id = ClientEdge.uuid(0x0123_4567_89AB_CDEF, 0xFEDC_BA98_7654_3210)
+        let id = ClientIDs.uuid(0x0123_4567_89AB_CDEF, 0xFEDC_BA98_7654_3210)
         #expect(String(decoding: id, as: UTF8.self) == "01234567-89ab-4def-bedc-ba9876543210")
     }
 

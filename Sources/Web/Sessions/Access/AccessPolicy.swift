@@ -6,18 +6,25 @@ import Rooms
 import WebSocket
 
 /// Applies the namespaces' policies to the requests of all client protocols, and counts refusals.
-extension ClientEdge {
+struct AccessPolicy {
+    private let context: EdgeContext
+
+    init(context: EdgeContext) {
+        self.context = context
+    }
+
     /// Notes who uses a room, if it is audited, and who is refused in any room.
     func audit(_ action: Action, _ room: RoomName, by identity: Identity, refusal: PolicyRefusal? = nil) {
-        if refusal != nil { configuration.denials?.note(identity, action, room, refusal: refusal) }
-        guard let audit = configuration.audit, namespaces[namespaces.row(of: room)].isAudited else { return }
+        if refusal != nil { context.configuration.denials?.note(identity, action, room, refusal: refusal) }
+        guard let audit = context.configuration.audit, context.namespaces[context.namespaces.row(of: room)].isAudited
+        else { return }
         audit.note(identity, action, room, refusal: refusal)
     }
 
     /// Counts and records a refusal, without adding it to the trail of an audited room.
     func deny(_ action: Action, _ room: RoomName, to identity: Identity, because reason: PolicyRefusal) {
-        metrics.refuse(reason)
-        configuration.denials?.note(identity, action, room, refusal: reason)
+        context.metrics.refuse(reason)
+        context.configuration.denials?.note(identity, action, room, refusal: reason)
     }
 
     /// Returns why a client may not read a room (subscribe, see its history, or keep a cursor), or nil if it may.
@@ -26,15 +33,42 @@ extension ClientEdge {
     }
 
     func refusal(of action: Action, in room: RoomName, by identity: Identity) -> ClientError? {
-        let rules = namespaces[namespaces.row(of: room)]
+        let rules = context.namespaces[context.namespaces.row(of: room)]
         // Dead letters come from a room with other rules, so no namespace opens them.
-        let isLetters = configuration.deadLetterRooms.contains(room)
+        let isLetters = context.configuration.deadLetterRooms.contains(room)
         guard let reason = Access.decide(identity, action, room, under: isLetters ? .tokensOnly : rules.access) else {
             return nil
         }
-        metrics.refuse(reason)
+        context.metrics.refuse(reason)
         audit(action, room, by: identity, refusal: reason)
         return .permissionDenied
+    }
+
+    /// Returns why a client is not told who is in a room, or nil if it is.
+    ///
+    /// - Parameter hasToken: the client is in the room with a token for it.
+    func presenceRefusal(of room: RoomName, by identity: Identity, hasToken: Bool = false) -> ClientError? {
+        if !hasToken, let refusal = refusal(of: .presence, in: room, by: identity) { return refusal }
+        guard context.namespaces[context.namespaces.row(of: room)].presence.answers else {
+            return ClientError(
+                code: 108,
+                message: "the room has no presence: its namespace needs presence = true, which Redis mode does not have"
+            )
+        }
+        audit(.presence, room, by: identity)
+        return nil
+    }
+
+    /// Returns the rooms that every connection of this client is subscribed to, without those that it may not read.
+    func serverRooms(of identity: Identity) -> [RoomName] {
+        var names: [RoomName] = []
+        if !context.configuration.broadcastRoom.isEmpty { names.append(RoomName(context.configuration.broadcastRoom)) }
+        if let personal = identity.personalRoom { names.append(personal) }
+        names += identity.rooms.filter { !names.contains($0) }
+        names.removeAll {
+            Access.decide(identity, .read, $0, under: context.namespaces[context.namespaces.row(of: $0)].access) != nil
+        }
+        return names
     }
 
     /// Returns why a publication with a payload of `bytes` bytes is refused. Returns nil if it is accepted; it has then
@@ -47,15 +81,15 @@ extension ClientEdge {
         by identity: Identity,
         _ allowance: inout PublishAllowance
     ) -> (error: ClientError, status: HTTPStatus)? {
-        let row = namespaces.row(of: room)
-        let rules = namespaces[row]
+        let row = context.namespaces.row(of: room)
+        let rules = context.namespaces[row]
         if let reason = Access.decide(identity, .publish, room, under: rules.access) {
-            metrics.refuse(reason)
+            context.metrics.refuse(reason)
             audit(.publish, room, by: identity, refusal: reason)
             return (.permissionDenied, .forbidden)
         }
         if isOwn(room) {
-            metrics.refuse(.reservedRoom)
+            context.metrics.refuse(.reservedRoom)
             audit(.publish, room, by: identity, refusal: .reservedRoom)
             return (ClientError(code: 103, message: "permission denied: only the nodes write to this room"), .forbidden)
         }
@@ -85,19 +119,26 @@ extension ClientEdge {
             deny(.publish, room, to: identity, because: reason)
             return ClientError(code: 111, message: message + "; nothing was done", isTemporary: true)
         }
-        if let rate = namespaces.rate(namespace), !allowance.take(rate, namespace: namespace, now: now) {
+        if let rate = context.namespaces.rate(namespace), !allowance.take(rate, namespace: namespace, now: context.now)
+        {
             return refuse(.publishRate, "too many publications: the rate of this room's namespace is exceeded")
         }
-        if let quota = configuration.publishQuota, !identity.user.isEmpty, !quota.take(identity, at: now) {
+        if let quota = context.configuration.publishQuota, !identity.user.isEmpty,
+            !quota.take(identity, at: context.now)
+        {
             return refuse(.userRate, "too many publications of this user")
         }
-        if let quota = configuration.addressQuota,
-            !quota.takePublish(of: identity, isCritical: namespaces[namespace].isCritical, at: now)
+        if let quota = context.configuration.addressQuota,
+            !quota.takePublish(of: identity, isCritical: context.namespaces[namespace].isCritical, at: context.now)
         {
             return refuse(.addressRate, "too many publications from this address")
         }
-        if let quota = configuration.clusterQuota,
-            let reason = quota.publishRefusal(of: identity, inNamespace: namespaces.prefix(namespace), at: now)
+        if let quota = context.configuration.clusterQuota,
+            let reason = quota.publishRefusal(
+                of: identity,
+                inNamespace: context.namespaces.prefix(namespace),
+                at: context.now
+            )
         {
             let owner = reason == .userQuota ? "user" : "room's namespace"
             return refuse(reason, "too many publications: the quota of this \(owner) is used up")
@@ -105,9 +146,33 @@ extension ClientEdge {
         return nil
     }
 
-    func isKeyed(_ room: RoomName) -> Bool { isOwn(room) || namespaces[namespaces.row(of: room)].isKeyed }
+    func isKeyed(_ room: RoomName) -> Bool {
+        isOwn(room) || context.namespaces[context.namespaces.row(of: room)].isKeyed
+    }
 
     private func isOwn(_ room: RoomName) -> Bool {
-        configuration.ownRooms.contains(room) || configuration.deadLetterRooms.contains(room)
+        context.configuration.ownRooms.contains(room) || context.configuration.deadLetterRooms.contains(room)
+    }
+
+    // MARK: Authors
+
+    /// The author of a publish. It stays unknown, and costs nothing, if the command leaves nothing that has a user.
+    func author(_ identity: Identity, of request: PublishRequest? = nil) -> Author {
+        let limits = identity.isBackend ? UserLimits() : UserLimits(rooms: context.configuration.userLimits.rooms)
+        let isDeduplicated = request?.producer != nil || request?.idempotencyKey.isEmpty == false
+        return isDeduplicated || limits.rooms > 0 ? Author(UserKey(identity), limits: limits) : .unknown
+    }
+
+    func cursorAuthor(_ identity: Identity) -> Author {
+        let limits = context.configuration.userLimits
+        return limits == UserLimits() ? .unknown : Author(UserKey(identity), limits: limits)
+    }
+}
+
+extension UserKey {
+    /// A name that no token proves does not count.
+    fileprivate init(_ identity: Identity) {
+        let isProven = identity.isAuthenticated && !identity.user.isEmpty
+        self = identity.isBackend ? .backend : isProven ? UserKey(user: identity.user) : .anonymous
     }
 }

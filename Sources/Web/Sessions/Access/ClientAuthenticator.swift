@@ -5,9 +5,18 @@ import Rooms
 import WebSocket
 
 /// Checks the tokens of all client protocols, and counts the outcomes.
-extension ClientEdge {
+final class ClientAuthenticator {
     /// How long an SDK has for its new token. It asks the backend for one when the old one expires, and not before.
     private static let grace = Interval.seconds(25)
+
+    private let context: EdgeContext
+    private let sessions: SessionRegistry
+    private var revocations = Revocations()
+
+    init(context: EdgeContext, sessions: SessionRegistry) {
+        self.context = context
+        self.sessions = sessions
+    }
 
     /// Returns what the token says of its client, and counts the outcome.
     ///
@@ -21,15 +30,15 @@ extension ClientEdge {
         of user: [UInt8]? = nil,
         on connection: [UInt8] = []
     ) throws(TokenRefusal) -> TokenClaims {
-        let start = loop.now
-        defer { metrics.identification.add(loop.now - start) }
+        let start = context.loop.now
+        defer { context.metrics.identification.add(context.loop.now - start) }
         do throws(TokenRefusal) {
             let claims = try check(token, for: room, of: user, on: connection)
-            metrics.tokensAccepted += 1
+            context.metrics.tokensAccepted += 1
             noteIgnored(claims, "the token")
             return claims
         } catch {
-            metrics.refuse(error.reason)
+            context.metrics.refuse(error.reason)
             throw error
         }
     }
@@ -37,7 +46,7 @@ extension ClientEdge {
     /// Tells the operator which claims have no effect.
     private func noteIgnored(_ claims: TokenClaims, _ source: String) {
         guard !claims.ignored.isEmpty else { return }
-        configuration.refusalLog?.noteAccepted(at: now) {
+        context.configuration.refusalLog?.noteAccepted(at: context.now) {
             "\(source) of \(String(decoding: claims.user, as: UTF8.self)) was accepted without "
                 + claims.ignored.joined(separator: ", and without ")
         }
@@ -50,8 +59,8 @@ extension ClientEdge {
         of user: [UInt8]? = nil,
         on connection: [UInt8] = []
     ) throws(TokenRefusal) -> TokenClaims {
-        guard let tokens = configuration.tokens else { throw TokenRefusal.withoutKeys }
-        let claims = try tokens.verify(token, at: wall)
+        guard let tokens = context.configuration.tokens else { throw TokenRefusal.withoutKeys }
+        let claims = try tokens.verify(token, at: context.wall)
         guard claims.subscription == room else {
             let other = room == nil ? "for a subscription, not for a connection" : "not for this subscription"
             throw TokenRefusal(.mismatch, "the token is \(other): channel")
@@ -70,21 +79,21 @@ extension ClientEdge {
     }
 
     /// Asks somebody outside who a client is. `done` is called once, later.
-    func ask(
-        _ authority: any ClientAuthorizer,
+    func identify(
         _ client: UnknownClient,
+        using authorizer: any ClientAuthorizer,
         _ done: @escaping (Result<TokenClaims, ConnectRefusal>) -> Void
     ) {
-        let start = loop.now
-        authority.identify(client) { [self] answer in
-            readClocks()
-            metrics.identification.add(now - start)
+        let start = context.loop.now
+        authorizer.identify(client) { [self] answer in
+            context.readClocks()
+            context.metrics.identification.add(context.now - start)
             guard case .success(let claims) = answer else { return done(answer) }
             // The login may have ended while the backend answered, and it can look again.
             if revocations.cover(claims.user, since: claims.issued) {
                 return done(.failure(ConnectRefusal(.error(.internalError), because: "the user was just revoked")))
             }
-            guard !claims.isGuest || configuration.allowsAnonymous else {
+            guard !claims.isGuest || context.configuration.allowsAnonymous else {
                 let cause = "the backend names no user, and no namespace admits anonymous clients"
                 return done(.failure(ConnectRefusal(.disconnect(.permissionDenied), because: cause)))
             }
@@ -93,19 +102,43 @@ extension ClientEdge {
         }
     }
 
+    /// Ends all sessions of newly revoked users, whatever dates their tokens have, and refuses revoked tokens from here
+    /// on.
+    ///
+    /// - Returns: by user, the latest date of these sessions' tokens that is still in the future. Their issuer's clock
+    ///   is ahead, so the revocation has to be extended to cover them.
+    func use(_ revocations: Revocations) -> [[UInt8]: Timestamp] {
+        let former = self.revocations
+        self.revocations = revocations
+        var postdated: [[UInt8]: Timestamp] = [:]
+        for session in sessions.all(where: { $0.identity.isAuthenticated }) {
+            let user = session.identity.user
+            guard revocations.hasRevoked(user, since: former) else { continue }
+            // A node that was cut off learns of a revocation late, when the user may have logged in again.
+            let connected =
+                context.wall - min(context.wall, (context.now - session.connection.acceptedAt).milliseconds + 1000)
+            let issued = session.identity.issued ?? 0
+            guard issued > context.wall || revocations.cover(user, since: min(connected, issued)) else { continue }
+            if issued > postdated[user] ?? context.wall { postdated[user] = issued }
+            session.close(.forceDisconnect)
+        }
+        return postdated
+    }
+
     /// Returns the time at which whatever depends on the token is over, unless there is a new one.
     func deadline(of claims: TokenClaims) -> Instant { deadline(ofTokenUntil: claims.end) }
 
     func deadline(ofTokenUntil end: Timestamp?) -> Instant {
         guard let end else { return .distantFuture }
         let tenYears: Timestamp = 10 * 365 * 86_400_000
-        return now + .milliseconds(min(end > wall ? end - wall : 0, tenYears)) + ClientEdge.grace
+        return context.now + .milliseconds(min(end > context.wall ? end - context.wall : 0, tenYears))
+            + ClientAuthenticator.grace
     }
 
     /// Returns the seconds until the client has to bring a new token. 0: never.
     func timeToLive(until end: Timestamp?) -> UInt32 {
         guard let end else { return 0 }
-        return UInt32(clamping: max(1, end > wall ? (end - wall) / 1000 : 0))
+        return UInt32(clamping: max(1, end > context.wall ? (end - context.wall) / 1000 : 0))
     }
 }
 

@@ -1,4 +1,3 @@
-import Access
 import ClientProtocol
 import Primitives
 import WebSocket
@@ -43,16 +42,4 @@ package protocol ClientRefusalLog: Sendable {
     func note(_ refusal: ClientRefusal, at now: Instant, _ text: () -> String)
     /// The client is in, but with fewer rights than somebody has meant to give it.
     func noteAccepted(at now: Instant, _ text: () -> String)
-}
-
-extension ClientEdge {
-    /// Counts a client that is turned away, and tells the operator.
-    ///
-    /// - Parameter client: its address, and its user or page if that is known.
-    func note(_ refusal: ClientRefusal, _ reason: @autoclosure () -> String, client: @autoclosure () -> String) {
-        metrics.refuse(refusal)
-        configuration.refusalLog?.note(refusal, at: now) { "\(client()): \(reason())" }
-        guard refusal != .request, refusal != .rooms else { return }
-        configuration.denials?.note(refusal: "\(refusal)", "\(client()): \(reason())")
-    }
 }

@@ -48,7 +48,11 @@ extension CentrifugoSession {
             appear(in: name)
         case .failure(let error):
             failed(toJoin: name)
-            edge.note(.limit, "not in \(name.description): \(error.clientError.message)", client: self.name)
+            edge.context.recordRefusal(
+                .limit,
+                "not in \(name.description): \(error.clientError.message)",
+                client: self.name
+            )
         }
     }
 
@@ -92,11 +96,13 @@ extension CentrifugoSession {
         case .failure(let refusal):
             switch refusal.answer {
             case .disconnect(let disconnect):
-                edge.note(.backend, refusal.cause, client: name)
+                edge.context.recordRefusal(.backend, refusal.cause, client: name)
                 close(disconnect)
             case .error(let error):
                 // Other errors are the application's own answers.
-                if error.code == ClientError.internalError.code { edge.note(.backend, refusal.cause, client: name) }
+                if error.code == ClientError.internalError.code {
+                    edge.context.recordRefusal(.backend, refusal.cause, client: name)
+                }
                 reply(id, error)
             }
         }

@@ -32,10 +32,10 @@ extension CentrifugoSession {
     /// Handles a step of a client that may read the room. Returns false if it is the last one, which subscribes.
     func readTable(_ id: UInt32, _ request: SubscribeRequest) -> Bool {
         let room = RoomName(request.channel)
-        if !edge.isKeyed(room) {
+        if !edge.policy.isKeyed(room) {
             reply(id, .notKeyed)
         } else if request.map.phase == .state {
-            edge.audit(.read, room, by: identity)
+            edge.policy.audit(.read, room, by: identity)
             edge.broker.table(RequestToken(session: self.id, command: UInt64(id)), query: query(room, request.map))
             asked()
         } else if request.position.epoch == .none {
@@ -69,7 +69,7 @@ extension CentrifugoSession {
             (key, memberships[row].stay) = (clientID, .keyed)
         case .user:
             guard identity.isAuthenticated, !identity.user.isEmpty else {
-                edge.deny(.publish, room, to: identity, because: .anonymousPublish)
+                edge.policy.deny(.publish, room, to: identity, because: .anonymousPublish)
                 return reply(id, .permissionDenied)
             }
             key = identity.user
@@ -82,7 +82,7 @@ extension CentrifugoSession {
         // Only backends may keep a key for longer than the namespace says.
         var command = request.change(key, .any, rules, from: sender)
         if rules.timeToLive > 0, request.timeToLive > rules.timeToLive { command.terms?.timeToLive = rules.timeToLive }
-        command.author = edge.author(identity, of: request)
+        command.author = edge.policy.author(identity, of: request)
         edge.broker.change(token, command)
         asked()
     }
@@ -101,7 +101,7 @@ extension CentrifugoSession {
         } catch {
             return reply(id, error.subscriptionError)
         }
-        if let refusal = edge.presenceRefusal(of: room, by: identity, hasToken: token != nil) {
+        if let refusal = edge.policy.presenceRefusal(of: room, by: identity, hasToken: token != nil) {
             return reply(id, refusal)
         }
         guard !memberships.contains(where: { $0.name == channel }) else { return reply(id, .alreadySubscribed) }
@@ -109,7 +109,9 @@ extension CentrifugoSession {
             return reply(id, RequestError.tooManySubscriptions.clientError)
         }
         guard request.map.phase == .state else { return catchUp(id, request, token) }
-        guard let map = edge.rosterMap(channel, kind, of: room) else { return reply(id, .tooManyRequests) }
+        guard let map = edge.rosterMaps.findOrCreate(channel, kind, of: room) else {
+            return reply(id, .tooManyRequests)
+        }
         guard !map.isComplete else { return sendPage(id, request.map, of: map) }
         // SDKs give up the connection after 5 s.
         map.waiters.append(.init(session: self.id, id: id, request: request.map, deadline: edge.now + .seconds(3)))
@@ -124,7 +126,7 @@ extension CentrifugoSession {
             let page = map.page(query, at: edge.now)
             send(page, of: map.kind, to: id)
             answered()
-            edge.loop.needsFlush()
+            edge.context.loop.needsFlush()
             return WorkBudget.units(replying: page.publications)
         }
     }
@@ -148,7 +150,7 @@ extension CentrifugoSession {
             if let token { admit(&membership, by: token) }
             memberships.append(membership)
             map.followers.insert(self.id)
-            result.timeToLive = edge.timeToLive(until: membership.tokenEnd)
+            result.timeToLive = edge.authenticator.timeToLive(until: membership.tokenEnd)
             (result.expires, result.map) = (result.timeToLive > 0, MapResult(map.kind, .live))
         }
         send { ReplyEncoder.appendSubscribe(id: id, result, as: format, to: &$0) }

@@ -16,7 +16,7 @@ extension CentrifugoSession {
         guard var redelivery = redeliveries[room] else { return }
         change(&redelivery)
         redeliveries[room] = redelivery
-        edge.arm(connection, at: redelivery.due)
+        edge.timers.arm(connection, at: redelivery.due)
     }
 
     func redeliveryRules(of membership: Membership) -> RedeliveryRules? {
@@ -30,7 +30,7 @@ extension CentrifugoSession {
         guard membership.ackWindow != nil, let rules = redeliveryRules(of: membership) else { return }
         let redelivery = Redelivery(rules, after: success.offset, failed: success.failedAttempts)
         redeliveries[success.room] = redelivery
-        if redelivery.hasDisconnected { return edge.arm(connection, at: edge.now) }
+        if redelivery.hasDisconnected { return edge.timers.arm(connection, at: edge.now) }
         if success.failedAttempts > 0 { edge.metrics.redeliveries += 1 }
         guard let first = success.publications.first, let last = success.publications.last else { return }
         let isStale = first.isStale(at: edge.wall)
@@ -61,7 +61,7 @@ extension CentrifugoSession {
             let room = membership.room
             guard let redelivery = redeliveries[room], redelivery.due <= edge.now else { continue }
             // The message may not even have left this node.
-            guard !isBehind, let epoch = edge.rooms[room]?.epoch else {
+            guard !isBehind, let epoch = edge.dispatcher.rooms[room]?.epoch else {
                 change(redeliveryIn: room) { $0.postpone(at: edge.now) }
                 continue
             }
@@ -87,7 +87,7 @@ extension CentrifugoSession {
     func overdueMessageWasRead(_ number: UInt64, _ result: Result<Hubs.HistoryResult, RequestError>) {
         guard let membership = membership(waitingFor: number), let known = redeliveries[membership.room] else { return }
         let room = membership.room
-        guard case .success(let page) = result, page.epoch == edge.rooms[room]?.epoch else {
+        guard case .success(let page) = result, page.epoch == edge.dispatcher.rooms[room]?.epoch else {
             return change(redeliveryIn: room) { $0.postpone(at: edge.now) }
         }
         // What retention has removed or what has expired cannot come again, and must not keep the window closed.
@@ -97,10 +97,10 @@ extension CentrifugoSession {
         guard !known.isExhausted else { return bury(publication, page.epoch, membership, known) }
         storeFailures(of: known, in: room)
         change(redeliveryIn: room) { $0.repeated(at: edge.now) }
-        var again = edge.outgoing(publication, epoch: page.epoch)
+        var again = edge.dispatcher.outgoing(publication, epoch: page.epoch)
         again.attempt = UInt64(known.attempts + 1)
         edge.metrics.redeliveries += 1
-        edge.count(in: room) { $0.repeated += 1 }
+        edge.dispatcher.count(in: room) { $0.repeated += 1 }
         send { PushEncoder.appendPublication(channel: membership.name.bytes, again, as: format, to: &$0) }
     }
 
@@ -113,7 +113,7 @@ extension CentrifugoSession {
             attempts: UInt64(known.attempts),
             reason: known.complaint?[...],
             hasDisconnected: known.hasDisconnected,
-            publication: edge.outgoing(publication, epoch: epoch)
+            publication: edge.dispatcher.outgoing(publication, epoch: epoch)
         )
         let owner = membership.sharesCursor ? [] : user
         // The key is the same at any node, so that a repeat after a timeout or a reconnect writes no second letter.
@@ -135,7 +135,7 @@ extension CentrifugoSession {
     func deadLetterWasPublished(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {
         guard let membership = membership(waitingFor: number), let known = redeliveries[membership.room] else { return }
         if case .failure(let error) = result {
-            edge.note(.rooms, "no dead letter was written: \(error.clientError.message)", client: name)
+            edge.context.recordRefusal(.rooms, "no dead letter was written: \(error.clientError.message)", client: name)
             return change(redeliveryIn: membership.room) { $0.postpone(at: edge.now) }
         }
         edge.metrics.deadLetters += 1
@@ -144,7 +144,7 @@ extension CentrifugoSession {
 
     /// Acknowledges in the consumer's place, and tells it.
     private func giveUp(upTo offset: UInt64, _ membership: Membership) {
-        let position = Position(epoch: edge.rooms[membership.room]?.epoch ?? 0, offset: offset)
+        let position = Position(epoch: edge.dispatcher.rooms[membership.room]?.epoch ?? 0, offset: offset)
         do throws(RequestError) {
             try settle(membership.name, position, isGivenUp: true)
             send { PushEncoder.appendGivenUp(channel: membership.name.bytes, offset: offset, as: format, to: &$0) }
@@ -160,7 +160,9 @@ extension CentrifugoSession {
         edge.calledBroker()
         if !isGivenUp { edge.metrics.acknowledged += UInt64(count) }
         guard let membership = memberships.first(where: { $0.name == room }) else { return }
-        edge.count(in: membership.room) { if isGivenUp { $0.givenUp += count } else { $0.acknowledged += count } }
+        edge.dispatcher.count(in: membership.room) {
+            if isGivenUp { $0.givenUp += count } else { $0.acknowledged += count }
+        }
         change(redeliveryIn: membership.room) { $0.settle(upTo: position.offset, at: edge.now) }
     }
 

@@ -31,7 +31,7 @@ extension CentrifugoSession {
             body: request.encodedBody(from: sender(of: request, in: room)),
             producer: request.producerStamp,
             idempotencyKey: request.idempotencyKey,
-            author: edge.author(identity, of: request)
+            author: edge.policy.author(identity, of: request)
         )
         asked()
     }
@@ -53,19 +53,20 @@ extension CentrifugoSession {
     /// A token for a subscription is also good for the room's history and for acknowledgements.
     private func readRefusal(of room: RoomName) -> ClientError? {
         if memberships.contains(where: { $0.hasToken && $0.name == room }) { return nil }
-        return edge.readRefusal(of: room, by: identity)
+        return edge.policy.readRefusal(of: room, by: identity)
     }
 
     /// Returns why the client may not use a cursor. Guests have none of their own, so all of theirs are shared.
     func refusal(of wanted: AcknowledgementRequest, in room: RoomName) -> ClientError? {
         if wanted.cursor.contains(ConsumerName.separator) { return .badRequest }
         guard !wanted.cursor.isEmpty, wanted.isShared || identity.isGuest else { return nil }
-        return edge.refusal(of: .shareCursor, in: room, by: identity)
+        return edge.policy.refusal(of: .shareCursor, in: room, by: identity)
     }
 
     func history(_ id: UInt32, _ request: HistoryRequest) {
         let token = RequestToken(session: self.id, command: UInt64(id))
-        if let refusal = readRefusal(of: RoomName(request.channel)) ?? edge.read(request, by: identity, token) {
+        if let refusal = readRefusal(of: RoomName(request.channel)) ?? edge.requestHistory(request, by: identity, token)
+        {
             return reply(id, refusal)
         }
         asked()

@@ -8,7 +8,7 @@ extension CentrifugoSession {
     /// The client brings a new token for its connection.
     func refresh(_ id: UInt32, _ token: ArraySlice<UInt8>) {
         do throws(TokenRefusal) {
-            authenticate(try edge.claims(of: token, of: identity.user))
+            authenticate(try edge.authenticator.claims(of: token, of: identity.user))
         } catch {
             // The SDK tries again before the old token has ended for good.
             return error.remedy == .timeout ? reply(id, error.connectError) : close(error.disconnect)
@@ -19,14 +19,15 @@ extension CentrifugoSession {
         // right to read it.
         for membership in memberships where !membership.hasToken {
             let members = membership.followsRoster ? RosterMap.room(of: membership.name, membership.map) : nil
-            if edge.refusal(of: members == nil ? .read : .presence, in: members ?? membership.name, by: identity) != nil
+            if edge.policy.refusal(of: members == nil ? .read : .presence, in: members ?? membership.name, by: identity)
+                != nil
             {
                 expel(from: membership.name, .server)
             }
         }
         for membership in memberships where !membership.cursor.isEmpty && (membership.sharesCursor || identity.isGuest)
         {
-            if edge.refusal(of: .shareCursor, in: membership.name, by: identity) != nil {
+            if edge.policy.refusal(of: .shareCursor, in: membership.name, by: identity) != nil {
                 expel(from: membership.name, .server)
             }
         }
@@ -35,7 +36,7 @@ extension CentrifugoSession {
                 id: id,
                 client: [],
                 version: Array(edge.configuration.version.utf8)[...],
-                timeToLive: edge.timeToLive(until: identity.end),
+                timeToLive: edge.authenticator.timeToLive(until: identity.end),
                 as: format,
                 to: &$0
             )
@@ -50,7 +51,7 @@ extension CentrifugoSession {
         do throws(TokenRefusal) {
             admit(&memberships[row], by: try claims(of: token, for: room))
             if !memberships[row].details.info.isEmpty { hasRoomInfo = true }
-            let timeToLive = edge.timeToLive(until: memberships[row].tokenEnd)
+            let timeToLive = edge.authenticator.timeToLive(until: memberships[row].tokenEnd)
             send { ReplyEncoder.appendSubRefresh(id: id, timeToLive: timeToLive, as: format, to: &$0) }
         } catch {
             reply(id, error.subscriptionError)
@@ -59,10 +60,10 @@ extension CentrifugoSession {
 
     func claims(of token: ArraySlice<UInt8>, for room: RoomName) throws(TokenRefusal) -> TokenClaims {
         do throws(TokenRefusal) {
-            return try edge.claims(of: token, for: room, of: identity.user, on: clientID)
+            return try edge.authenticator.claims(of: token, for: room, of: identity.user, on: clientID)
         } catch {
             if error.remedy != .newToken {
-                edge.note(.credentials, "not in \(room.description): \(error.text)", client: name)
+                edge.context.recordRefusal(.credentials, "not in \(room.description): \(error.text)", client: name)
             }
             throw error
         }

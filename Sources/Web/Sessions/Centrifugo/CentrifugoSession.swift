@@ -49,7 +49,7 @@ final class CentrifugoSession: ClientSession {
 
     private var state: State
     /// The connection's id, which others see in its publications.
-    private(set) lazy var clientID = edge.makeClientID()
+    private(set) lazy var clientID = edge.clientIDs.random()
     /// Some room's publications say more of this client than its name.
     var hasRoomInfo = false
     /// The request for the WebSocket, if the edge's authority may have to say who the client is.
@@ -69,7 +69,7 @@ final class CentrifugoSession: ClientSession {
         let deadline = connection.edge.now + connection.edge.configuration.handshakeTimeout
         state = .new(deadline: deadline)
         super.init(connection, id, identity, form)
-        edge.arm(connection, at: min(deadline, connection.idleDeadline))
+        edge.timers.arm(connection, at: min(deadline, connection.idleDeadline))
     }
 
     override func ended() {
@@ -203,10 +203,10 @@ final class CentrifugoSession: ClientSession {
         // Each may ask the backend.
         connects += 1
         guard connects <= CentrifugoSession.connectsMax else { return close(.tooManyRequests) }
-        if request.token.isEmpty, let authority = edge.authority, let head = self.request {
+        if request.token.isEmpty, let authorizer = edge.authorizer, let head = self.request {
             state = .asking(deadline: deadline)
             let client = UnknownClient(id: clientID, head: head, format: format, command: request)
-            return edge.ask(authority, client) { [weak self] answer in
+            return edge.authenticator.identify(client, using: authorizer) { [weak self] answer in
                 self?.identified(answer, id, request, before: rest, deadline)
             }
         }
@@ -216,7 +216,7 @@ final class CentrifugoSession: ClientSession {
         }
         do throws(TokenRefusal) {
             if !request.token.isEmpty {
-                authenticate(try edge.claims(of: request.token))
+                authenticate(try edge.authenticator.claims(of: request.token))
             } else if !identity.isAuthenticated, !edge.configuration.allowsAnonymous {
                 throw TokenRefusal(.malformed, "a token is needed")
             }
@@ -226,7 +226,7 @@ final class CentrifugoSession: ClientSession {
             switch error.remedy {
             case .nothing: close(error.disconnect)
             case .newToken: break
-            case .timeout: edge.note(.credentials, error.text, client: name)
+            case .timeout: edge.context.recordRefusal(.credentials, error.text, client: name)
             }
             return
         }
@@ -253,7 +253,7 @@ final class CentrifugoSession: ClientSession {
         // The client only names positions. A room that the server no longer gives it is left out of the reply, and the
         // SDK then forgets it.
         let asked = subscriptions(in: rest)
-        for name in edge.serverRooms(of: identity) where !asked.contains(name) {
+        for name in edge.policy.serverRooms(of: identity) where !asked.contains(name) {
             connecting.rooms.append(
                 .init(name: name, known: request.subscriptions.first { RoomName($0.channel) == name })
             )
@@ -266,7 +266,7 @@ final class CentrifugoSession: ClientSession {
             options.timeout = .endless
             join(room.name, room.known, options, for: CentrifugoSession.connectMark | UInt64(row), isServerSide: true)
         }
-        edge.arm(connection, at: connecting.deadline)
+        edge.timers.arm(connection, at: connecting.deadline)
     }
 
     /// The edge's authority has answered.
@@ -283,13 +283,13 @@ final class CentrifugoSession: ClientSession {
             authenticate(claims)
             welcome(id, request, before: rest, claims.data)
         case .failure(let refusal):
-            edge.note(.backend, refusal.cause, client: name)
+            edge.context.recordRefusal(.backend, refusal.cause, client: name)
             switch refusal.answer {
             case .disconnect(let disconnect): close(disconnect)
             case .error(let error):
                 state = .refused(deadline: deadline)
                 reply(id, error)
-                if pausedFrame != nil { edge.resume(self) }
+                if pausedFrame != nil { edge.deferred.resume(self) }
             }
         }
         connection.updateReading()
@@ -304,13 +304,13 @@ final class CentrifugoSession: ClientSession {
         var result = ConnectResult()
         result.client = clientID[...]
         result.data = encoded(connecting.data)
-        result.session = edge.makeClientID()[...]
+        result.session = edge.clientIDs.random()[...]
         result.version = Array(configuration.version.utf8)[...]
         result.node = Array(configuration.nodeName.utf8)[...]
         // The protocol has whole seconds. Clients wait for this interval plus ten seconds. Pings may come earlier,
         // because of the settings of a room's namespace, but never later.
         result.pingInterval = UInt32(clamping: max(1, (configuration.pingInterval.milliseconds + 999) / 1000))
-        if connecting.canRefresh { result.timeToLive = edge.timeToLive(until: identity.end) }
+        if connecting.canRefresh { result.timeToLive = edge.authenticator.timeToLive(until: identity.end) }
         result.expires = result.timeToLive > 0
         for room in connecting.rooms {
             result.subscriptions.append(.init(channel: room.name.bytes, result: room.result ?? promise(room)))
@@ -322,9 +322,9 @@ final class CentrifugoSession: ClientSession {
         release()
         guard !hasEnded else { return }
         for room in connecting.rooms { appear(in: room.name) }
-        if pausedFrame != nil { edge.resume(self) }
+        if pausedFrame != nil { edge.deferred.resume(self) }
         beginHeartbeat()
-        edge.arm(connection, at: nextRedelivery)
+        edge.timers.arm(connection, at: nextRedelivery)
     }
 
     /// Returns an application's data as the client's format needs it.
@@ -416,7 +416,7 @@ final class CentrifugoSession: ClientSession {
         if request.map.kind == .clients || request.map.kind == .users { return followRoster(id, request) }
         var token: TokenClaims?
         if request.token.isEmpty {
-            if let refusal = edge.readRefusal(of: name, by: identity) { return reply(id, refusal) }
+            if let refusal = edge.policy.readRefusal(of: name, by: identity) { return reply(id, refusal) }
         } else {
             do throws(TokenRefusal) {
                 token = try claims(of: request.token, for: name)
@@ -461,7 +461,7 @@ final class CentrifugoSession: ClientSession {
             let window = wanted.window == 0 ? most : min(wanted.window, most)
             options.ackWindow = window
             options.maxAttempts = redeliveryRules(of: membership)?.lastAttempt ?? .max
-            options.author = edge.cursorAuthor(identity)
+            options.author = edge.policy.cursorAuthor(identity)
             let isOwn = identity.isAuthenticated && !wanted.isShared && !wanted.cursor.isEmpty
             options.consumer = ConsumerName.make(wanted.cursor, of: isOwn ? identity.user : [])
             membership.ackWindow = window
@@ -517,7 +517,7 @@ final class CentrifugoSession: ClientSession {
             )
         }
         result.data = encoded(membership.details.data)
-        result.timeToLive = edge.timeToLive(until: membership.tokenEnd)
+        result.timeToLive = edge.authenticator.timeToLive(until: membership.tokenEnd)
         result.expires = result.timeToLive > 0
         result.wasRecovering = success.wasRecovering || membership.recovers
         if success.isStored {
@@ -548,7 +548,7 @@ final class CentrifugoSession: ClientSession {
             rest.removeFirst()
             budget -= next.body.count + 128
             result.offset = next.offset
-            guard var outgoing = edge.outgoing(next, room: room) else { continue }
+            guard var outgoing = edge.dispatcher.outgoing(next, room: room) else { continue }
             outgoing.attempt = redeliveries[room]?.attempt(at: next.offset) ?? 0
             result.publications.append(outgoing)
         }
@@ -572,7 +572,8 @@ final class CentrifugoSession: ClientSession {
     override func lost(_ membership: Membership) {
         if membership.isServerSide {
             // Clients do not renew server-side subscriptions. Without a position, the server can do it.
-            if case .connected = state, membership.room >= 0, edge.rooms[membership.room]?.isStored == false {
+            if case .connected = state, membership.room >= 0, edge.dispatcher.rooms[membership.room]?.isStored == false
+            {
                 var options = SubscribeOptions()
                 options.timeout = .endless
                 var renewed = membership
@@ -680,7 +681,7 @@ final class CentrifugoSession: ClientSession {
                 // publication.
                 guard bytes == 0 || bytes + publication.body.count <= edge.configuration.queueBytes / 2 else { break }
                 bytes += publication.body.count + 128
-                publications.append(edge.outgoing(publication, epoch: page.epoch))
+                publications.append(edge.dispatcher.outgoing(publication, epoch: page.epoch))
             }
             send {
                 ReplyEncoder.appendHistory(

@@ -212,7 +212,7 @@ package final class RoomForwarder {
             return acknowledgeLetters()
         }
         for publication in publications {
-            let outgoing = edge.outgoing(publication, epoch: source.epoch)
+            let outgoing = edge.dispatcher.outgoing(publication, epoch: source.epoch)
             let isWanted = isWanted(outgoing)
             guard isWanted, !publication.isStale(at: edge.wall) else {
                 if isWanted { miss(1, "their time to live had ended") }

@@ -53,7 +53,7 @@ final class HTTPExchange {
         calls = ServerCalls(edge)
         parser = HTTPRequestParser(byteLimit: edge.configuration.httpHead)
         deadline = edge.now + edge.configuration.handshakeTimeout
-        edge.arm(connection, at: deadline)
+        edge.timers.arm(connection, at: deadline)
     }
 
     var isAnswering: Bool { if case .answering = phase { true } else { false } }
@@ -68,7 +68,7 @@ final class HTTPExchange {
         isOver = true
         guard let session else { return }
         self.session = nil
-        edge.endPublishing(session, isOver: true)
+        edge.sessions.closeAPISession(session)
     }
 
     /// Does the work that is due, and returns when to call it again.
@@ -104,7 +104,7 @@ final class HTTPExchange {
         }
         if case .head(_, isResting: true) = phase {
             deadline = edge.now + edge.configuration.handshakeTimeout
-            edge.arm(connection, at: deadline)
+            edge.timers.arm(connection, at: deadline)
         }
         phase = .head(isFirst: false, isResting: false)
         do throws(HTTPError) {
@@ -127,13 +127,14 @@ final class HTTPExchange {
             return refuseSurplus("this address connects too often")
         }
         // During a drain, connections that were accepted earlier may still publish.
-        let isRefused = connection.admission == .refused || isUpgrade && (edge.isDraining || !edge.takeUpgrade())
+        let isRefused =
+            connection.admission == .refused || isUpgrade && (edge.isDraining || !edge.admission.takeUpgrade())
         if isRefused || connection.admission == .redirected {
             // A redirect reveals an internal address of the cluster, so it is only sent if `redirectAbove` is set.
             // Centrifugo's SDKs cannot follow redirects. They treat a 503 as a lost connection and reconnect, and a
             // load balancer then chooses another node.
             let isFollowed = edge.configuration.redirectAbove > 0 && !(isRefused && isCentrifugo)
-            if isFollowed, let target = edge.redirectTarget() { return redirect(head, to: target) }
+            if isFollowed, let target = edge.admission.redirectTarget() { return redirect(head, to: target) }
             if isRefused { return refuseAdmission() }
         }
         guard admitsPage(head) else {
@@ -300,7 +301,7 @@ final class HTTPExchange {
         }
         var identity = Identity(isBackend: isTrusted)
         identity.address = sender
-        if session == nil { session = edge.beginPublishing(self) }
+        if session == nil { session = edge.sessions.openAPISession(for: self) }
         guard let session else { return answer(.serviceUnavailable, .tooManyRequests) }
         phase = .answering
         if let outcome = calls.begin(call, by: identity, in: session) { answer(outcome) }
@@ -346,7 +347,7 @@ final class HTTPExchange {
     ) {
         edge.metrics.refusedByStatus[status.rawValue, default: 0] += 1
         if let refusal {
-            edge.note(
+            edge.context.recordRefusal(
                 refusal,
                 "refused with status \(status.rawValue), \(cause ?? reason)",
                 client: head.map(clientAddress) ?? connection.stream.peerAddress
@@ -363,7 +364,7 @@ final class HTTPExchange {
             .serviceUnavailable,
             edge.isDraining
                 ? "the node is draining" : "the node is at its limit of connections, or of new ones per second",
-            headers: [("Retry-After", String(edge.retryAfter()))],
+            headers: [("Retry-After", String(edge.admission.retryAfter()))],
             as: edge.isDraining ? nil : .limit
         )
     }
@@ -372,7 +373,7 @@ final class HTTPExchange {
         refuse(
             .tooManyRequests,
             reason,
-            headers: [("Retry-After", String(edge.retryAfter()))],
+            headers: [("Retry-After", String(edge.admission.retryAfter()))],
             as: .limit,
             because: user.isEmpty ? nil : "\(reason): \(String(decoding: user, as: UTF8.self))"
         )
@@ -423,7 +424,7 @@ final class HTTPExchange {
         parser = HTTPRequestParser(byteLimit: edge.configuration.httpHead)
         connection.rest()
         deadline = connection.idleDeadline
-        edge.arm(connection, at: deadline)
+        edge.timers.arm(connection, at: deadline)
         connection.updateReading()
     }
 
@@ -482,8 +483,8 @@ final class HTTPExchange {
         var claims = token == nil && farewell == nil ? known ?? proxied(head) : nil
         // SDKs say more of their client, and perhaps show a token, in their connect command.
         let mustShow = isPlain || configuration.needsTokenAtUpgrade
-        if claims == nil, token == nil, farewell == nil, mustShow, let authority = edge.authority {
-            return ask(authority, head)
+        if claims == nil, token == nil, farewell == nil, mustShow, let authorizer = edge.authorizer {
+            return ask(authorizer, head)
         }
         do throws(TokenRefusal) {
             if claims == nil, farewell == nil { claims = try self.claims(of: token, mayFollow: !isPlain) }
@@ -508,7 +509,7 @@ final class HTTPExchange {
             request,
             subprotocol: subprotocol,
             headers: deflateAnswer.map { [("Sec-WebSocket-Extensions", $0)] } ?? [],
-            sha1: { edge.sha1($0) },
+            sha1: { edge.context.loop.sha1($0) },
             to: &out
         )
         if let farewell {
@@ -519,7 +520,7 @@ final class HTTPExchange {
         guard let opened = session ?? edge.broker.openSession() else { return refuseAdmission() }
         if let session {
             self.session = nil
-            edge.endPublishing(session, isOver: false)
+            edge.sessions.detachAPICaller(from: session)
         }
         write(out)
         connection.stream.flush()
@@ -534,7 +535,7 @@ final class HTTPExchange {
             session.begin(room: room)
         } else {
             let session = CentrifugoSession(connection, opened, identity, form)
-            if let claims { session.authenticate(claims) } else { session.request = edge.authority.map { _ in head } }
+            if let claims { session.authenticate(claims) } else { session.request = edge.authorizer.map { _ in head } }
             session.outdated = outdated
             session.greeting = claims?.data ?? []
             connection.upgrade(to: session)
@@ -542,9 +543,10 @@ final class HTTPExchange {
     }
 
     /// Asks the edge's authority who the client of `/ws` is, and accepts or refuses the WebSocket afterwards.
-    private func ask(_ authority: any ClientAuthorizer, _ head: HTTPRequestHead) {
+    private func ask(_ authorizer: any ClientAuthorizer, _ head: HTTPRequestHead) {
         phase = .answering
-        edge.ask(authority, UnknownClient(id: edge.makeClientID(), head: head)) { [weak self] answer in
+        let client = UnknownClient(id: edge.clientIDs.random(), head: head)
+        edge.authenticator.identify(client, using: authorizer) { [weak self] answer in
             guard let self, !isOver else { return }
             let connection = connection
             switch answer {
@@ -588,7 +590,7 @@ final class HTTPExchange {
         // A backend says later who a client of an SDK is.
         let isNeeded =
             mayFollow
-            ? configuration.needsTokenAtUpgrade && edge.authority == nil
+            ? configuration.needsTokenAtUpgrade && edge.authorizer == nil
             : configuration.needsTokenAtUpgrade || !configuration.allowsAnonymous
         guard let token else {
             guard !isNeeded else {
@@ -597,7 +599,7 @@ final class HTTPExchange {
             return nil
         }
         do throws(TokenRefusal) {
-            return try edge.claims(of: token)
+            return try edge.authenticator.claims(of: token)
         } catch {
             // An old cookie must not keep an SDK from sending a new token.
             guard error.remedy == .newToken, mayFollow, !isNeeded else { throw error }
@@ -627,7 +629,7 @@ final class HTTPExchange {
                 guard pair.starts(with: cookie) else { continue }
                 let token = pair.dropFirst(cookie.count)
                 // An old cookie must not hide what others say of the client.
-                return (edge.authority != nil || proxied(head) != nil) && isStale(token) ? nil : token
+                return (edge.authorizer != nil || proxied(head) != nil) && isStale(token) ? nil : token
             }
         }
         return try head.queryValue("token").map { $0[...] }
@@ -635,7 +637,7 @@ final class HTTPExchange {
 
     private func isStale(_ token: ArraySlice<UInt8>) -> Bool {
         do throws(TokenRefusal) {
-            _ = try edge.check(token)
+            _ = try edge.authenticator.check(token)
             return false
         } catch {
             return error.remedy != .nothing

@@ -1,5 +1,4 @@
 import ClientProtocol
-import Hubs
 import Rooms
 
 /// What has become of the messages of each room at one edge, since the node's start.
@@ -20,13 +19,5 @@ struct RoomReports {
             current[room] = counts
         }
         change(&current[room, default: DeliveryCounts()])
-    }
-}
-
-extension ClientEdge {
-    /// Does nothing unless the room's namespace asks for it.
-    func count(in room: HubRoomID, _ change: (inout DeliveryCounts) -> Void) {
-        guard let record = rooms[room], record.countsDeliveries else { return }
-        reports.count(in: RoomName(record.name), change)
     }
 }

@@ -25,7 +25,7 @@ final class PlainSession: ClientSession {
         beginHeartbeat()
         let named = RoomName(room)
         // The client waits to hear that it is in the room that it has named, whoever else has named it.
-        for name in edge.serverRooms(of: identity) where name != named {
+        for name in edge.policy.serverRooms(of: identity) where name != named {
             join(name, Number.given, isServerSide: true)
         }
         if !room.isEmpty { join(named, Number.named, isServerSide: false) }
@@ -108,7 +108,7 @@ final class PlainSession: ClientSession {
             body: MessageBody(payload: payload[...]).encoded()[...],
             producer: nil,
             idempotencyKey: [],
-            author: edge.author(identity)
+            author: edge.policy.author(identity)
         )
         asked()
     }
@@ -136,7 +136,7 @@ final class PlainSession: ClientSession {
     private func join(_ name: RoomName, _ number: UInt64, isServerSide: Bool) {
         let failure: ClientError?
         var (takesOver, stay) = (false, Membership.Stay.none)
-        if let refusal = edge.readRefusal(of: name, by: identity) {
+        if let refusal = edge.policy.readRefusal(of: name, by: identity) {
             failure = refusal
         } else if let row = memberships.firstIndex(where: { $0.name == name }) {
             takesOver = memberships[row].isServerSide && !isServerSide
@@ -165,7 +165,7 @@ final class PlainSession: ClientSession {
         let id = takeID(number)
         switch result {
         case .success(let success):
-            if let membership = enter(name, success) { edge.enter(self, membership, as: connectionID) }
+            if let membership = enter(name, success) { edge.presence.enter(self, membership, as: connectionID) }
             if number != Number.given { send { PlainEncoder.appendJoined(room: name.bytes, to: &$0) } }
             if !id.isEmpty { send { PlainEncoder.appendAcknowledge(id: id, to: &$0) } }
             deliver(success.publications[...], room: success.room)

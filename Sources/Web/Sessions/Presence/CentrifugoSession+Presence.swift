@@ -12,13 +12,15 @@ extension CentrifugoSession {
         guard edge.namespaces.haveMembers, let membership = memberships.first(where: { $0.name == name }),
             membership.room >= 0
         else { return }
-        edge.enter(self, membership, as: clientID)
+        edge.presence.enter(self, membership, as: clientID)
     }
 
     /// - Parameter page: nil asks for the counts.
     func presence(_ id: UInt32, _ room: RoomName, _ page: PageRequest?) {
         let hasToken = memberships.contains { $0.hasToken && $0.name == room }
-        if let refusal = edge.presenceRefusal(of: room, by: identity, hasToken: hasToken) { return reply(id, refusal) }
+        if let refusal = edge.policy.presenceRefusal(of: room, by: identity, hasToken: hasToken) {
+            return reply(id, refusal)
+        }
         // A reply is never dropped, so it has to fit into the queue.
         let query = page.map { PresenceQuery(room, $0, bytes: edge.configuration.queueBytes / 2) }
         let number = UInt64(id) | (page == nil ? CentrifugoSession.statsMark : 0)

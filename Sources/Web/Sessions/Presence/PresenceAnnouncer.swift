@@ -4,41 +4,37 @@ import Hubs
 import Primitives
 import Rooms
 
-/// Presence for all client protocols: who becomes a member, who may ask, and the delivery of joins and leaves.
-extension ClientEdge {
+/// Registers sessions as members of rooms, and delivers joins and leaves to the sessions that watch them.
+final class PresenceAnnouncer {
+    private let context: EdgeContext
+    private let sessions: SessionRegistry
+    private let deferred: DeferredActions
+    private var backlog = PresencePushes()
+
+    init(context: EdgeContext, sessions: SessionRegistry, deferred: DeferredActions) {
+        self.context = context
+        self.sessions = sessions
+        self.deferred = deferred
+    }
+
     /// Makes the session a member of a room that it has joined, if the room's namespace has members.
     ///
     /// - Parameter client: the id of the connection.
     func enter(_ session: ClientSession, _ membership: ClientSession.Membership, as client: @autoclosure () -> [UInt8])
     {
-        let rules = namespaces[membership.namespace].presence
+        let rules = context.namespaces[membership.namespace].presence
         guard rules.hasMembers, !session.hasEnded else { return }
         let member = PresenceMember(
             client: client()[...],
             user: session.identity.user[...],
             info: session.identity.info[...],
             roomInfo: membership.details.info[...],
-            since: wall
+            since: context.wall
         )
         let watches =
             rules.announces && session.form.inflated != .plain && (rules.announcesToAll || membership.wantsJoinLeave)
-        broker.enter(session.id, room: membership.name, as: member, watches: watches)
-        calledBroker()
-    }
-
-    /// Returns why a client is not told who is in a room, or nil if it is.
-    ///
-    /// - Parameter hasToken: the client is in the room with a token for it.
-    func presenceRefusal(of room: RoomName, by identity: Identity, hasToken: Bool = false) -> ClientError? {
-        if !hasToken, let refusal = refusal(of: .presence, in: room, by: identity) { return refusal }
-        guard namespaces[namespaces.row(of: room)].presence.answers else {
-            return ClientError(
-                code: 108,
-                message: "the room has no presence: its namespace needs presence = true, which Redis mode does not have"
-            )
-        }
-        audit(.presence, room, by: identity)
-        return nil
+        context.broker.enter(session.id, room: membership.name, as: member, watches: watches)
+        context.calledBroker()
     }
 
     // MARK: Joins and leaves
@@ -71,39 +67,45 @@ extension ClientEdge {
             var frames: [[UInt8]] = []
             var kept: Range<Int>?
             for id in watchers {
-                guard let session = session(id), session.format == format else { continue }
+                guard let session = sessions[id], session.format == format else { continue }
                 if frames.isEmpty { frames = PresencePushes.frames(of: items, as: format) { append($0, format, &$1) } }
                 var sent = 0
-                if !presencePushes.isBehind(id) {
+                if !backlog.isBehind(id) {
                     while sent < frames.count, offer(frames[sent], to: session) { sent += 1 }
                 }
                 guard sent < frames.count else { continue }
-                let numbers = kept ?? presencePushes.keep(frames)
+                let numbers = kept ?? backlog.keep(frames)
                 kept = numbers
-                presencePushes.owe(numbers.dropFirst(sent), of: room, to: id)
+                backlog.owe(numbers.dropFirst(sent), of: room, to: id)
             }
         }
     }
 
+    var hasBacklog: Bool { !backlog.isEmpty }
+
+    /// Call it when a session leaves a room, so that unsent pushes do not reach a later subscription.
+    func discardBacklog(in room: RoomName, of session: SessionID) { backlog.cancel(room, of: session) }
+
     /// Gives connections the joins and leaves that they have room for by now. Called on every tick.
-    func catchUpOnPresence() {
+    func sendBacklog() {
+        guard hasBacklog else { return }
         // Sending may end a session, which then looks at its debts.
         var pushes = PresencePushes()
-        swap(&pushes, &presencePushes)
+        swap(&pushes, &backlog)
         for id in pushes.sessions {
-            guard let session = session(id) else {
+            guard let session = sessions[id] else {
                 pushes.cancel(id)
                 continue
             }
-            if !pushes.pay(id, { offer($0, to: session) }) { closeLater(session, .slow) }
+            if !pushes.pay(id, { offer($0, to: session) }) { deferred.close(session, with: .slow) }
         }
-        if !pushes.isEmpty { presencePushes = pushes }
+        if !pushes.isEmpty { backlog = pushes }
     }
 
     /// These frames are never dropped, so they only get a small part of the queue: publications need the rest.
     private func offer(_ frame: [UInt8], to session: ClientSession) -> Bool {
         let waiting = session.waitingBytes
-        guard waiting == 0 || waiting + frame.count <= configuration.queueBytes / 4 else { return false }
+        guard waiting == 0 || waiting + frame.count <= context.configuration.queueBytes / 4 else { return false }
         session.send(reply: frame)
         return true
     }

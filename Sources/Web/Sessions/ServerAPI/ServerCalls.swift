@@ -115,7 +115,7 @@ struct ServerCalls {
     private func name(_ step: inout ServerCall) {
         guard case .publish(var request) = step, request.schedule?.id.isEmpty == true else { return }
         let key = request.idempotencyKey
-        request.schedule?.id = key.isEmpty ? edge.makeClientID()[...] : key
+        request.schedule?.id = key.isEmpty ? edge.clientIDs.random()[...] : key
         step = .publish(request)
     }
 
@@ -163,7 +163,7 @@ struct ServerCalls {
             guard let (position, isDuplicate) = outcome.accepted else { return .failure(Failure(outcome.clientError)) }
             return .success(.publish(epoch: position?.epoch, offset: position?.offset ?? 0, isDuplicate: isDuplicate))
         case .history(.success(let page)):
-            let publications = page.publications.map { edge.outgoing($0, epoch: page.epoch) }
+            let publications = page.publications.map { edge.dispatcher.outgoing($0, epoch: page.epoch) }
             return .success(.history(publications, epoch: page.epoch, offset: page.offset))
         case .presence(.success(let page)):
             if case .presenceStats = step { return .success(.presenceStats(clients: page.clients, users: page.users)) }
@@ -181,26 +181,28 @@ struct ServerCalls {
         switch step {
         case .publish(let request): return publish(request, by: identity, token)
         case .history(let request):
-            let refusal = edge.readRefusal(of: RoomName(request.channel), by: identity)
-            return (refusal ?? edge.read(request, by: identity, token)).map { Failure($0) }
+            let refusal = edge.policy.readRefusal(of: RoomName(request.channel), by: identity)
+            return (refusal ?? edge.requestHistory(request, by: identity, token)).map { Failure($0) }
         case .presence(let channel, let page):
             return ask(query: PresenceQuery(RoomName(channel), page), by: identity, token)
         case .presenceStats(let channel): return ask(query: PresenceQuery(room: RoomName(channel)), by: identity, token)
         case .historyRemove(let channel):
             guard identity.isBackend else { return refuseWithoutKey(identity) }
-            edge.audit(.publish, RoomName(channel), by: identity)
+            edge.policy.audit(.publish, RoomName(channel), by: identity)
             edge.broker.perform(token, .clear(RoomName(channel)))
         case .scheduled(let channel, let cursor, let limit):
             // Whoever may only read the room must not see its messages before their time.
-            if let refusal = edge.refusal(of: .publish, in: RoomName(channel), by: identity)
-                ?? edge.readRefusal(of: RoomName(channel), by: identity)
+            if let refusal = edge.policy.refusal(of: .publish, in: RoomName(channel), by: identity)
+                ?? edge.policy.readRefusal(of: RoomName(channel), by: identity)
             {
                 return Failure(refusal)
             }
             let place = SchedulePlace(due: cursor.due, serial: cursor.serial)
             edge.broker.scheduled(token, room: RoomName(channel), after: place, limit: limit)
         case .unschedule(let channel, let id):
-            if let refusal = edge.refusal(of: .publish, in: RoomName(channel), by: identity) { return Failure(refusal) }
+            if let refusal = edge.policy.refusal(of: .publish, in: RoomName(channel), by: identity) {
+                return Failure(refusal)
+            }
             edge.broker.perform(token, .cancel(RoomName(channel), id: Array(id)))
         case .sessions(let call): return ask(everyNode: call, by: identity, token)
         case .table(let call): return ask(call, by: identity, token)
@@ -225,7 +227,11 @@ struct ServerCalls {
 
     /// Without a key, the API takes requests from loopback, and that includes whoever a balancer there lets through.
     private func refuseWithoutKey(_ identity: Identity) -> Failure {
-        edge.note(.credentials, "it has called a method that needs auth.api_key", client: identity.address)
+        edge.context.recordRefusal(
+            .credentials,
+            "it has called a method that needs auth.api_key",
+            client: identity.address
+        )
         return Failure(ClientError(code: 103, message: "permission denied: this method needs auth.api_key"))
     }
 
@@ -241,7 +247,7 @@ struct ServerCalls {
         }
         finder.ask(call) { [edge] result in
             edge.readClocks()
-            edge.publisher(token.session)?.take(.sessions(result), to: token.command)
+            edge.sessions.apiCaller(of: token.session)?.take(.sessions(result), to: token.command)
             edge.finishInput()
         }
         return nil
@@ -249,25 +255,25 @@ struct ServerCalls {
 
     private mutating func ask(_ call: TableCall, by identity: Identity, _ token: RequestToken) -> Failure? {
         let room = RoomName(call.channel)
-        guard edge.isKeyed(room) else { return Failure(.notKeyed) }
+        guard edge.policy.isKeyed(room) else { return Failure(.notKeyed) }
         let query: TableQuery
         switch call.action {
         case .change(let request, let mode): return change(request, mode, by: identity, token)
         case .clear:
             guard identity.isBackend else { return refuseWithoutKey(identity) }
             guard !edge.configuration.ownRooms.contains(room) else {
-                edge.deny(.publish, room, to: identity, because: .reservedRoom)
+                edge.policy.deny(.publish, room, to: identity, because: .reservedRoom)
                 return Failure(.permissionDenied)
             }
-            edge.audit(.publish, room, by: identity)
+            edge.policy.audit(.publish, room, by: identity)
             edge.broker.perform(token, .clearTable(room))
             return nil
         case .read(let key, let limit): query = TableQuery(room: room, after: key, limit: limit)
         case .readKey(let key): query = TableQuery(room: room, only: key)
         case .count: query = TableQuery(room: room, limit: 0)
         }
-        if let refusal = edge.readRefusal(of: room, by: identity) { return Failure(refusal) }
-        edge.audit(.read, room, by: identity)
+        if let refusal = edge.policy.readRefusal(of: room, by: identity) { return Failure(refusal) }
+        edge.policy.audit(.read, room, by: identity)
         edge.broker.table(token, query: query)
         return nil
     }
@@ -286,7 +292,7 @@ struct ServerCalls {
         let discardsLetter =
             identity.isBackend && request.isRemoval && edge.configuration.deadLetterRooms.contains(room)
         if !discardsLetter,
-            let refusal = edge.publishRefusal(
+            let refusal = edge.policy.publishRefusal(
                 of: room,
                 bytes: request.data.count,
                 isKeyed: true,
@@ -297,13 +303,13 @@ struct ServerCalls {
             return Failure(status: refusal.status, error: refusal.error)
         }
         var command = request.change(request.key ?? [], mode, rules, from: nil)
-        command.author = edge.author(identity, of: request)
+        command.author = edge.policy.author(identity, of: request)
         edge.broker.change(token, command)
         return nil
     }
 
     private func ask(query: PresenceQuery, by identity: Identity, _ token: RequestToken) -> Failure? {
-        if let error = edge.presenceRefusal(of: query.room, by: identity) { return Failure(error) }
+        if let error = edge.policy.presenceRefusal(of: query.room, by: identity) { return Failure(error) }
         edge.broker.presence(token, query: query)
         return nil
     }
@@ -311,7 +317,7 @@ struct ServerCalls {
     private mutating func publish(_ request: PublishRequest, by identity: Identity, _ token: RequestToken) -> Failure? {
         let room = RoomName(request.channel)
         if let error = refusal(ofUnsupported: request.unsupported.map(\.description), room) { return Failure(error) }
-        if let refusal = edge.publishRefusal(of: room, bytes: request.data.count, by: identity, &allowance) {
+        if let refusal = edge.policy.publishRefusal(of: room, bytes: request.data.count, by: identity, &allowance) {
             return Failure(status: refusal.status, error: refusal.error)
         }
         if let schedule = request.schedule {
@@ -321,7 +327,7 @@ struct ServerCalls {
                 idempotencyKey: Array(request.idempotencyKey),
                 body: Array(request.encodedBody())
             )
-            message.author = edge.author(identity, of: request)
+            message.author = edge.policy.author(identity, of: request)
             edge.broker.perform(token, .schedule(room, message, delay: schedule.delay))
             return nil
         }
@@ -331,7 +337,7 @@ struct ServerCalls {
             body: request.encodedBody(),
             producer: request.producerStamp,
             idempotencyKey: request.idempotencyKey,
-            author: edge.author(identity, of: request)
+            author: edge.policy.author(identity, of: request)
         )
         return nil
     }

@@ -25,11 +25,19 @@ package struct EdgeAnswer: Sendable {
 ///
 /// Each call looks at all sessions. An index by user would make that quicker, but every idle connection would pay for
 /// it in memory, whether or not a backend ever asks.
-extension ClientEdge {
-    package func carryOut(_ call: SessionCall) -> EdgeAnswer {
-        readClocks()
-        defer { finishInput() }
-        let chosen = sessions { $0.matches(call.filter) }
+struct SessionCallHandler {
+    private let context: EdgeContext
+    private let sessions: SessionRegistry
+    private let dispatcher: PublicationDispatcher
+
+    init(context: EdgeContext, sessions: SessionRegistry, dispatcher: PublicationDispatcher) {
+        self.context = context
+        self.sessions = sessions
+        self.dispatcher = dispatcher
+    }
+
+    func carryOut(_ call: SessionCall) -> EdgeAnswer {
+        let chosen = sessions.all { $0.matches(call.filter) }
         var answer = EdgeAnswer()
         answer.report.matched = chosen.count
         switch call.action {
@@ -47,7 +55,7 @@ extension ClientEdge {
             for (room, count) in connectionsByRoom(chosen) where glob?.matches(room.bytes) ?? true {
                 answer.report.count(count, in: Array(room.bytes))
             }
-        case .report(let channel): answer.report.deliveries = reports[RoomName(channel)]
+        case .report(let channel): answer.report.deliveries = dispatcher.reports[RoomName(channel)]
         case .info:
             let counts = connectionsByRoom(chosen)
             answer.users = Set(chosen.map(\.identity.user)).subtracting([[]])
@@ -58,11 +66,11 @@ extension ClientEdge {
     }
 
     /// Returns those of the sessions that still wait for their subscription to the room.
-    package func stillJoining(_ ids: [SessionID], _ room: RoomName) -> [SessionID] {
-        ids.filter { session($0)?.memberships.contains { $0.name == room && $0.pending != nil } ?? false }
+    func stillJoining(_ ids: [SessionID], _ room: RoomName) -> [SessionID] {
+        ids.filter { sessions[$0]?.memberships.contains { $0.name == room && $0.pending != nil } ?? false }
     }
 
-    package var connectionsByRoom: [RoomName: Int] { connectionsByRoom(sessions { _ in true }) }
+    var connectionsByRoom: [RoomName: Int] { connectionsByRoom(sessions.all { _ in true }) }
 
     private func connectionsByRoom(_ sessions: [ClientSession]) -> [RoomName: Int] {
         var counts: [RoomName: Int] = [:]
@@ -75,16 +83,18 @@ extension ClientEdge {
     }
 
     private func key(of session: ClientSession) -> ConnectionOrder.Key {
-        let age = (now - session.connection.acceptedAt).nanoseconds
+        let age = (context.now - session.connection.acceptedAt).nanoseconds
         return .init(age: age, lag: session.lag, rooms: session.memberships.count, user: session.identity.user)
     }
 
     private func record(of session: ClientSession) -> ConnectionRecord {
-        func time(_ instant: Instant) -> Timestamp { wall - min(wall, (now - instant).milliseconds) }
+        func time(_ instant: Instant) -> Timestamp {
+            context.wall - min(context.wall, (context.now - instant).milliseconds)
+        }
         var record = ConnectionRecord()
         record.client = session.connectionID
         record.user = session.identity.user
-        (record.node, record.shard) = (configuration.nodeName, configuration.shard)
+        (record.node, record.shard) = (context.configuration.nodeName, context.configuration.shard)
         record.address = session.identity.address
         record.dialect = session.form.inflated == .plain ? "plain" : session.format == .json ? "json" : "protobuf"
         record.info = session.identity.info

@@ -1,0 +1,83 @@
+import Hubs
+import Primitives
+import WebSocket
+
+/// Decides whether a new connection is served, redirected or refused, and counts connections against the node's limits.
+final class AdmissionControl {
+    /// The most connections of the node that are kept open only to tell their clients why they are refused.
+    private static let refusedMax = 256
+
+    private let context: EdgeContext
+    /// The node is being drained, so new clients are refused or sent to other nodes.
+    private(set) var isDraining = false
+    /// The node is stopping, so there are no new connections.
+    private var isStopping = false
+    /// The other nodes with room, as far as this node knows.
+    var redirectTargets = RedirectTargets()
+    /// The number of connections that were only accepted to refuse their requests.
+    private var refused: ShardCount
+    /// The number of all other connections.
+    private var admitted: ShardCount
+    /// When the allowance for new WebSockets is full again, if the shard is on its own.
+    private var upgradesFullAt: UInt64 = 0
+
+    init(context: EdgeContext) {
+        self.context = context
+        refused = ShardCount(partOf: context.configuration.nodeRefusedConnections)
+        admitted = ShardCount(partOf: context.configuration.nodeConnections)
+    }
+
+    var admittedOnShard: Int { admitted.ofShard }
+    var isFull: Bool { admitted.ofNode >= context.configuration.maxConnections }
+
+    func startDraining() { isDraining = true }
+    func stopDraining() { isDraining = false }
+    func stop() { isStopping = true }
+
+    /// Counts a new connection until `release`. Returns nil, and counts nothing, if it must be closed without a
+    /// response. See `ClientEdge.accept` for the flags.
+    func admit(_ stream: any ByteStreamOutput, isShort: Bool, isLast: Bool) -> ClientConnection.Admission? {
+        guard !isStopping else { return nil }
+        let admission = decide(isShort: isShort)
+        // Refused clients get an answer with the reason, up to a limit of such connections.
+        if admission == .refused, isLast || !refused.increment(upTo: AdmissionControl.refusedMax) {
+            context.metrics.refusedByStatus[HTTPStatus.serviceUnavailable.rawValue, default: 0] += 1
+            if !isDraining {
+                context.recordRefusal(.limit, "the node has no room for connections", client: stream.peerAddress)
+            }
+            return nil
+        }
+        return admission
+    }
+
+    /// Counts a new connection as admitted, unless it is refused.
+    private func decide(isShort: Bool) -> ClientConnection.Admission {
+        guard !isDraining, !isShort, admitted.increment(upTo: context.configuration.maxConnections) else {
+            return .refused
+        }
+        let isCrowded = context.configuration.redirectAbove > 0 && admitted.ofNode > context.configuration.redirectAbove
+        return isCrowded && !redirectTargets.isEmpty ? .redirected : .open
+    }
+
+    func release(_ admission: ClientConnection.Admission) {
+        if admission == .refused { refused.decrement() } else { admitted.decrement() }
+    }
+
+    /// Returns another node for a client that this one refuses.
+    func redirectTarget() -> RedirectTargets.Target? {
+        redirectTargets.choose(context.random.next(), context.random.next())
+    }
+
+    /// Returns false if there were too many new WebSockets in the last second.
+    func takeUpgrade() -> Bool {
+        guard let rate = context.configuration.upgradeRate else { return true }
+        return context.configuration.nodeUpgrades?.take(rate, at: context.now)
+            ?? rate.take(&upgradesFullAt, now: context.now)
+    }
+
+    /// Returns the seconds after which a refused client may try again.
+    func retryAfter() -> UInt64 {
+        let least = UInt64(max(1, context.configuration.retryAfter))
+        return least + context.random.below(least + 1)
+    }
+}

@@ -1,0 +1,24 @@
+import ClientProtocol
+
+/// Sessions to close or resume once the current event has been handled. Doing either immediately would reenter code
+/// that is still working on the session's queue or input.
+final class DeferredActions {
+    private var resumable: [ClientSession] = []
+    private var closing: [(session: ClientSession, disconnect: Disconnect)] = []
+
+    func close(_ session: ClientSession, with disconnect: Disconnect) { closing.append((session, disconnect)) }
+
+    /// Resumes the session's paused input after the current directive.
+    func resume(_ session: ClientSession) { resumable.append(session) }
+
+    func runCloses() {
+        while let (session, disconnect) = closing.popLast() { session.close(disconnect, waitsForPeer: false) }
+    }
+
+    func runResumes() {
+        guard !resumable.isEmpty else { return }
+        var waiting: [ClientSession] = []
+        swap(&waiting, &resumable)
+        for session in waiting { session.resume() }
+    }
+}

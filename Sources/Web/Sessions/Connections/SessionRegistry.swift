@@ -1,0 +1,64 @@
+import Hubs
+
+/// Maps the broker's session ids to the WebSocket sessions and HTTP connections that own them.
+final class SessionRegistry {
+    private let context: EdgeContext
+    /// Indexed by the slot of the session at the broker.
+    private var sessions: ContiguousArray<ClientSession?> = []
+    /// HTTP connections that call the server API, by the slot of their session at the broker.
+    private var apiCallers: [UInt32: HTTPExchange] = [:]
+
+    init(context: EdgeContext) {
+        self.context = context
+    }
+
+    // MARK: WebSocket sessions
+
+    /// Nil if the session is no longer open.
+    subscript(id: SessionID) -> ClientSession? {
+        guard Int(id.slot) < sessions.count, let found = sessions[Int(id.slot)], found.id == id else { return nil }
+        return found
+    }
+
+    /// The slot must have held a session of this edge at some time.
+    subscript(slot slot: UInt32) -> ClientSession? { sessions[Int(slot)] }
+
+    /// Returns the matching sessions in slot order.
+    func all(where isChosen: (ClientSession) -> Bool) -> [ClientSession] {
+        sessions.compactMap { $0.flatMap { isChosen($0) ? $0 : nil } }
+    }
+
+    func add(_ session: ClientSession) {
+        while sessions.count <= Int(session.id.slot) { sessions.append(nil) }
+        sessions[Int(session.id.slot)] = session
+        context.metrics.activeSessions += 1
+        context.metrics.sessionsTotal += 1
+    }
+
+    func remove(_ session: ClientSession) {
+        context.metrics.activeSessions -= 1
+        sessions[Int(session.id.slot)] = nil
+    }
+
+    // MARK: Callers of the server API
+
+    func apiCaller(of id: SessionID) -> HTTPExchange? {
+        apiCallers[id.slot].flatMap { $0.session == id ? $0 : nil }
+    }
+
+    /// Opens a session for an HTTP connection that calls the server API.
+    func openAPISession(for exchange: HTTPExchange) -> SessionID? {
+        guard let session = context.broker.openSession() else { return nil }
+        apiCallers[session.slot] = exchange
+        return session
+    }
+
+    /// Leaves the session open at the broker, for an HTTP connection that is upgraded to a WebSocket.
+    func detachAPICaller(from session: SessionID) { apiCallers[session.slot] = nil }
+
+    func closeAPISession(_ session: SessionID) {
+        detachAPICaller(from: session)
+        context.broker.closeSession(session)
+        context.calledBroker()
+    }
+}

@@ -1,0 +1,184 @@
+import ClientProtocol
+import FanOut
+import Hubs
+import Primitives
+import Rooms
+import WebSocket
+
+/// Encodes publications, fans them out to sessions, and flushes each session with output once at the end of the turn.
+final class PublicationDispatcher {
+    private let context: EdgeContext
+    private let sessions: SessionRegistry
+    /// This turn's frames for each session. Sessions add their replies to it directly.
+    var delivery: Delivery<OutboundFrame>
+    private(set) var rooms = EdgeRooms()
+    private(set) var reports = RoomReports()
+    /// Shared by all connections, since no message refers to an earlier one. Nil if no namespace uses compression.
+    private let deflater: MessageDeflater?
+    private var messageIDs: MessageIDs
+    /// The last message that was sent to a single connection. Other connections may get the same one, for example with
+    /// acknowledgements.
+    private var lastDelivered: EncodedPublication?
+
+    init(context: EdgeContext, sessions: SessionRegistry) {
+        self.context = context
+        self.sessions = sessions
+        let configuration = context.configuration
+        delivery = Delivery(maxBytes: configuration.queueBytes, maxFrames: configuration.writeMessages)
+        deflater = context.namespaces.deflates ? MessageDeflater() : nil
+        messageIDs = MessageIDs(node: configuration.node, shard: configuration.shard, start: context.loop.wall)
+    }
+
+    func endTurn() {
+        // A flush can cause more output: the paused rooms of a slow client catch up, or a broken client leaves its
+        // rooms.
+        while let slot = delivery.nextToFlush() {
+            let list = delivery.take(slot)
+            sessions[slot: slot]?.flush(list)
+        }
+        delivery.endTurn()
+        lastDelivered = nil
+        if let deflater {
+            context.metrics.plainBytes = deflater.plainBytes
+            context.metrics.deflatedBytes = deflater.deflatedBytes
+        }
+    }
+
+    // MARK: Rooms
+
+    /// Notes a room that a session has joined, under the broker's number for it.
+    func register(_ room: HubRoomID, name: RoomName, epoch: UInt64, isStored: Bool) {
+        let policy = context.broker.policy(of: room)
+        if let known = rooms[room], known.epoch == epoch, RoomName(known.name) == name { return }
+        let rules = context.namespaces[context.namespaces.row(of: name)]
+        rooms.set(
+            room,
+            RoomRecord(
+                name: name.compacted().bytes,
+                epoch: epoch,
+                isStored: isStored,
+                deliveryClass: policy.deliveryClass,
+                priority: policy.priority,
+                isDeflated: rules.isDeflated,
+                countsDeliveries: rules.countsDeliveries
+            )
+        )
+    }
+
+    func record(of room: HubRoomID) -> RoomRecord {
+        if let known = rooms[room] { return known }
+        let policy = context.broker.policy(of: room)
+        register(room, name: context.broker.roomName(of: room), epoch: 0, isStored: policy.deliveryClass.isLogged)
+        return rooms[room]!
+    }
+
+    /// Does nothing unless the room's namespace asks for it.
+    func count(in room: HubRoomID, _ change: (inout DeliveryCounts) -> Void) {
+        guard let record = rooms[room], record.countsDeliveries else { return }
+        reports.count(in: RoomName(record.name), change)
+    }
+
+    // MARK: Pushes
+
+    func broadcast(_ publication: Publication, in room: HubRoomID) {
+        let record = record(of: room)
+        let subscribers = context.broker.liveSubscribers(of: room)
+        if publication.isStale(at: context.wall) {
+            context.metrics.drop(record.deliveryClass, .stale, UInt64(subscribers.count))
+            return
+        }
+        var encoded = encode(publication, room, record)
+        var served = delivery.spread(to: subscribers) { encoded.frame(as: PublicationForm(rawValue: $0)) }
+        if !delivery.congested.isEmpty {
+            // Iterates over a copy, because full queues pause their rooms, which changes the broker's lists.
+            for slot in Array(delivery.congested) {
+                guard let session = sessions[slot: slot] else { continue }
+                served += 1
+                session.enqueueBehind(encoded.frame(as: session.form))
+            }
+        }
+        if encoded.isSkipped { return context.metrics.drop(record.deliveryClass, .size, UInt64(served)) }
+        if record.countsDeliveries { count(in: room) { $0.delivered += UInt64(served) } }
+        let latency = context.wall > publication.timestamp ? context.wall - publication.timestamp : 0
+        context.metrics.latency.add(.milliseconds(latency), count: served)
+    }
+
+    private func encode(_ publication: Publication, _ room: HubRoomID, _ record: RoomRecord, maySkip: Bool = true)
+        -> EncodedPublication
+    {
+        EncodedPublication(
+            publication,
+            room: room,
+            record: record,
+            ids: &messageIDs,
+            deflater: deflater,
+            writeLimit: maySkip ? max(context.configuration.writeLimit, context.configuration.maxSize) : .max
+        )
+    }
+
+    /// Delivers messages to a session that is catching up, or that acknowledges them.
+    func deliver(batch publications: [Publication], room: HubRoomID, to session: ClientSession) {
+        for publication in coalesces(room, for: session) ? publications.coalesced : publications {
+            deliver(publication, room: room, to: session)
+        }
+    }
+
+    /// A consumer that acknowledges gets every change.
+    private func coalesces(_ room: HubRoomID, for session: ClientSession) -> Bool {
+        guard context.namespaces.coalesceAny, let membership = session.memberships.first(where: { $0.room == room })
+        else {
+            return false
+        }
+        return membership.ackWindow == nil && context.namespaces.table(membership.namespace)?.coalesces == true
+    }
+
+    /// Delivers one message to one session.
+    func deliver(_ publication: Publication, room: HubRoomID, to session: ClientSession) {
+        let record = record(of: room)
+        let isStale = publication.isStale(at: context.wall)
+        let attempt = session.wasHanded(publication.offset, in: room, isStale: isStale)
+        if isStale { return context.metrics.drop(record.deliveryClass, .stale) }
+        if session.isPaused(room) { return }
+        if record.countsDeliveries { count(in: room) { $0.delivered += 1 } }
+        guard attempt == 0 else {
+            var again = encode(publication, room, record)
+            again.attempt = attempt
+            return session.enqueue(again.frame(as: session.form))
+        }
+        if lastDelivered?.isSame(publication, room: room, epoch: record.epoch) != true {
+            lastDelivered = encode(publication, room, record)
+        }
+        guard lastDelivered?.isSkipped == true else {
+            if let frame = lastDelivered?.frame(as: session.form) { session.enqueue(frame) }
+            return
+        }
+        // A consumer that acknowledges must lose nothing, and its window bounds what waits for it.
+        let isConsumer = session.memberships.contains { $0.room == room && $0.ackWindow != nil }
+        var encoded = encode(publication, room, record, maySkip: !isConsumer)
+        if encoded.isSkipped { context.metrics.drop(record.deliveryClass, .size) }
+        session.enqueue(encoded.frame(as: session.form))
+    }
+
+    // MARK: Replies
+
+    /// Returns a publication for a reply, or nil if it has expired.
+    func outgoing(_ publication: Publication, room: HubRoomID) -> OutgoingPublication? {
+        let record = record(of: room)
+        if publication.isStale(at: context.wall) {
+            context.metrics.drop(record.deliveryClass, .stale)
+            return nil
+        }
+        if record.countsDeliveries { count(in: room) { $0.delivered += 1 } }
+        var id: [UInt8] = []
+        let origin = publication.origin(in: record.epoch)
+        messageIDs.append(epoch: origin, offset: publication.offset, isStored: record.isStored, to: &id)
+        return EncodedPublication.outgoing(publication, isStored: record.isStored, id: id)
+    }
+
+    /// Returns a publication for a history. Histories include expired messages.
+    func outgoing(_ publication: Publication, epoch: UInt64) -> OutgoingPublication {
+        var id: [UInt8] = []
+        messageIDs.append(epoch: publication.origin(in: epoch), offset: publication.offset, isStored: true, to: &id)
+        return EncodedPublication.outgoing(publication, isStored: true, id: id)
+    }
+}

@@ -1,0 +1,54 @@
+import Access
+import Primitives
+
+/// What all parts of a `ClientEdge` share: its settings, event loop and broker, the current time, and the metrics.
+final class EdgeContext {
+    let configuration: GatewayConfiguration
+    unowned let loop: any EdgeLoop
+    let broker: any EdgeBroker
+    let namespaces: NamespaceIndex
+    var metrics = GatewayMetrics()
+
+    /// The clocks are read once per event, not at every use.
+    private(set) var now: Instant
+    private(set) var wall: Timestamp
+    /// For jitter and load balancing. It is predictable, so ids must not come from it.
+    lazy var random = Xoshiro256(seed: loop.randomNumber())
+
+    init(configuration: GatewayConfiguration, loop: any EdgeLoop, broker: any EdgeBroker) {
+        self.configuration = configuration
+        self.loop = loop
+        self.broker = broker
+        namespaces = NamespaceIndex(
+            configuration.namespaces,
+            knowsUsers: configuration.knowsUsers,
+            deniesByDefault: configuration.deniesByDefault
+        )
+        now = loop.now
+        wall = loop.wall
+    }
+
+    func readClocks() {
+        now = loop.now
+        wall = loop.wall
+    }
+
+    func setClocks(now: Instant, wall: Timestamp) {
+        self.now = now
+        self.wall = wall
+    }
+
+    /// The broker was called, so it has to be settled in this turn.
+    func calledBroker() { loop.needsSettling() }
+
+    /// Counts a client that is turned away, and tells the operator.
+    ///
+    /// - Parameter client: its address, and its user or page if that is known.
+    func recordRefusal(_ refusal: ClientRefusal, _ reason: @autoclosure () -> String, client: @autoclosure () -> String)
+    {
+        metrics.refuse(refusal)
+        configuration.refusalLog?.note(refusal, at: now) { "\(client()): \(reason())" }
+        guard refusal != .request, refusal != .rooms else { return }
+        configuration.denials?.note(refusal: "\(refusal)", "\(client()): \(reason())")
+    }
+}
