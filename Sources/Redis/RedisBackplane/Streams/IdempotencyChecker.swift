@@ -1,4 +1,3 @@
-import DequeModule
 import Hubs
 import Primitives
 import RESP
@@ -6,102 +5,114 @@ import Rooms
 
 /// Makes a publish with an idempotency key take effect once, although Redis cannot check and append in one command.
 ///
-/// Whoever creates the key in Redis has reserved it, appends the message, and then notes its position there. Whoever
-/// finds a key without a position searches the stream. If the message does not appear, the reservation is taken over.
-extension Backplane {
-    /// A node sends its append within this time after it has got a reservation, or asks again.
-    private static let reservation = Interval.milliseconds(500)
+/// The node that creates the key in Redis holds the reservation. It appends the message and then stores its position in
+/// the key. A node that finds a key without a position searches the stream, and takes the reservation over if the
+/// message does not appear in time.
+struct IdempotencyChecker {
+    /// What the appender does next. An append in a verdict has been removed from its queue.
+    enum Verdict {
+        case wait
+        case proceed
+        case duplicate(Append, Position)
+        case refused(Append, reason: String)
+        case timedOut(Append)
+    }
 
-    /// The time after which the append of whoever has a reservation must be in the stream.
+    /// A node must send its append within this time of getting a reservation, or check again.
+    private static let lease = Interval.milliseconds(500)
+
+    private let context: BackplaneContext
+
+    init(_ context: BackplaneContext) { self.context = context }
+
+    /// A reservation counts as abandoned if its message is not in the stream after this time.
     private var reservationTimeout: Interval {
-        .seconds(1) + (settings.waitReplicas > 0 ? settings.waitTimeout : .zero)
+        .seconds(1) + (context.settings.waitReplicas > 0 ? context.settings.waitTimeout : .zero)
     }
 
-    /// Checks the key of the room's first append. The others wait behind it.
-    func check(_ append: Append, _ room: StreamRoom) {
-        room.isChecking = true
-        let key = RESPArgument(names.message(append.key, in: room.name))
-        let window = RESPArgument(settings.idempotencyWindow.milliseconds)
+    private func redisKey(of append: Append) -> RESPArgument {
+        RESPArgument(context.names.message(append.key, in: append.room))
+    }
+
+    /// Tries to reserve the key of the room's first append.
+    func check(_ append: Append, in room: StreamRoom) {
+        room.appends.startCheck()
+        let window = RESPArgument(context.settings.idempotencyWindow.milliseconds)
         let reservation = KeyRecord(nil, of: append.user).argument
-        publish(.check(append), RESPCommand("SET", key, reservation, "NX", "GET", "PX", window))
+        let command = RESPCommand("SET", redisKey(of: append), reservation, "NX", "GET", "PX", window)
+        context.sendOnPublisher(command, for: .idempotencyCheck(append))
     }
 
-    /// Handles the answer about an idempotency key. Null means that the key is new and now reserved. A position means
-    /// that the message is in the stream already. With any other answer, the key was reserved without a position, so
-    /// the stream has to be searched.
-    func checked(_ append: Append, _ value: RESPValue) {
-        guard let row = roomIndex[append.room], let room = rooms[row] else { return }
-        // The reservation holds even if refused appends have returned to the front of the queue meanwhile.
-        if value == .null, let index = room.appends.firstIndex(where: append.isSame) {
-            room.appends[index].reservedUntil = now + Backplane.reservation
-        }
-        guard room.isChecking(append) else { return }
-        let record = KeyRecord(value)
+    /// Handles the key's previous value. Null means that the key is new and now reserved. A position means that the
+    /// message is already in the stream. Any other value is an earlier reservation, so the stream has to be searched.
+    func onCheckReply(_ value: RESPValue, for append: Append, in room: StreamRoom) -> Verdict {
+        // The reservation holds even if rejected appends have been requeued ahead of this one in the meantime.
+        if value == .null { room.appends.reserve(append, until: context.now + Self.lease) }
+        guard room.appends.isChecking(append) else { return .wait }
         if value == .null {
-            room.endCheck()
-        } else if record.user != .unknown, record.user != append.user {
-            // The plain name stays the first choice, because earlier versions have stored their keys under it.
-            room.appends[0].key += "~\(append.user.rawValue)".utf8
-            room.endCheck()
-        } else if let id = record.id {
-            finish(room.takeChecked(), .success(.duplicate(room.position(at: id))))
-        } else if value.isBusy {
-            room.endCheck()
-            return postpone(room)
-        } else if let error = value.errorText {
-            refuse(room.takeChecked(), error)
-        } else {
-            room.isSearchDue = true
-            return searchIfDue(room)
+            room.appends.endCheck()
+            return .proceed
         }
-        pump(room)
+        let record = KeyRecord(value)
+        if record.user != .unknown, record.user != append.user {
+            // Another user has the same key, so check again under a scoped one. The plain key is always tried first,
+            // because earlier versions stored only that.
+            room.appends.scopeFirstKey(to: append.user)
+            room.appends.endCheck()
+            return .proceed
+        }
+        if let id = record.id { return .duplicate(room.appends.takeChecked(), room.position(at: id)) }
+        if value.isBusy {
+            room.appends.endCheck()
+            room.close(until: context.now + BackplaneContext.busyPause)
+            return .wait
+        }
+        if let error = value.errorText { return .refused(room.appends.takeChecked(), reason: error) }
+        room.appends.scheduleSearch()
+        searchIfDue(in: room)
+        return .wait
     }
 
-    /// Waits for this node's own appends, because the one that is looked for may be among them.
-    func searchIfDue(_ room: StreamRoom) {
-        guard isUp, room.isSearchDue, room.inFlight == 0, let append = room.appends.first else { return }
-        room.isSearchDue = false
-        let claim = RESPArgument(names.claim(append.key, in: room.name))
-        pool(
-            .search(append),
-            [
-                RESPCommand("SET", claim, "-", "NX", "PX", RESPArgument(reservationTimeout.milliseconds)),
-                RESPCommand("XREVRANGE", RESPArgument(room.key), "+", "-", "COUNT", "512"),
-                RESPCommand("PTTL", RESPArgument(names.message(append.key, in: room.name))),
-            ]
-        )
+    /// Searches the end of the stream for the message, and tries to claim the reservation in case it is abandoned.
+    func searchIfDue(in room: StreamRoom) {
+        guard context.isUp, let append = room.appends.startSearch() else { return }
+        let claim = RESPArgument(context.names.claim(append.key, in: room.name))
+        let commands = [
+            RESPCommand("SET", claim, "-", "NX", "PX", RESPArgument(reservationTimeout.milliseconds)),
+            RESPCommand("XREVRANGE", RESPArgument(room.key), "+", "-", "COUNT", "512"),
+            RESPCommand("PTTL", redisKey(of: append)),
+        ]
+        context.sendOnPool(commands, for: .duplicateSearch(append))
     }
 
-    func searched(_ append: Append, _ values: [RESPValue]?) {
-        guard let row = roomIndex[append.room], let room = rooms[row], room.isChecking(append) else { return }
-        defer { pump(room) }
+    func onSearchReply(_ values: [RESPValue]?, for append: Append, in room: StreamRoom) -> Verdict {
+        guard room.appends.isChecking(append) else { return .wait }
         guard let values, values.count == 3, let entries = values[1].elements else {
-            return finish(room.takeChecked(), .failure(.timeout))
+            return .timedOut(room.appends.takeChecked())
         }
         if let found = entries.lazy.compactMap(StreamEntry.init).first(where: { $0.key == Array(append.key) }) {
-            return finish(room.takeChecked(), .success(.duplicate(room.position(at: found.id))))
+            return .duplicate(room.appends.takeChecked(), room.position(at: found.id))
         }
-        // After a failover, all nodes send what has waited at the same moment. Example: a publisher has repeated its
-        // message at two nodes. Either the first has reserved the key a moment ago, or both find the reservation of an
-        // append that the former master has taken with it, and the first has claimed it.
-        let left = values[2].number ?? 0
-        let age = Int64(settings.idempotencyWindow.milliseconds) - left
+        // After a failover, all nodes flush their queues at the same moment, so a message that a publisher has retried
+        // on two nodes races with itself. If the other node has only just reserved the key, the reservation is too
+        // young to take over. If both find the reservation of an append that was lost with the old master, only one
+        // wins the claim.
+        let remaining = values[2].number ?? 0
+        let age = Int64(context.settings.idempotencyWindow.milliseconds) - remaining
         // With a short window, the key expires before it is old enough.
-        let isAbandoned = left <= 0 || age >= Int64(reservationTimeout.milliseconds)
-        guard values[0] != .null, isAbandoned else { return room.isSearchDue = true }
-        room.appends[0].reservedUntil = now + Backplane.reservation
-        room.endCheck()
+        let isAbandoned = remaining <= 0 || age >= Int64(reservationTimeout.milliseconds)
+        guard values[0] != .null, isAbandoned else {
+            room.appends.scheduleSearch()
+            return .wait
+        }
+        room.appends.reserve(append, until: context.now + Self.lease)
+        room.appends.endCheck()
+        return .proceed
     }
-}
 
-extension StreamRoom {
-    fileprivate func isChecking(_ append: Append) -> Bool { isChecking && appends.first?.isSame(as: append) == true }
-
-    func endCheck() { (isChecking, isSearchDue) = (false, false) }
-
-    /// Ends the check, and removes the append that it concerns.
-    fileprivate func takeChecked() -> Append {
-        endCheck()
-        return appends.removeFirst()
+    /// Replaces the reservation with the position of the stored message.
+    func record(_ position: Position, of append: Append) {
+        let record = KeyRecord(StreamPosition.id(position), of: append.user).argument
+        context.sendOnPublisher(RESPCommand("SET", redisKey(of: append), record, "XX", "KEEPTTL"), for: .ignored)
     }
 }

@@ -1,0 +1,197 @@
+import Hubs
+import Primitives
+import RESP
+import Rooms
+
+/// Serves best-effort rooms from Pub/Sub channels, and falls back to local delivery while Redis is unavailable.
+final class PubSubRooms {
+    private let context: BackplaneContext
+    private var subscriptions = SubscriptionTable()
+    /// One pattern subscription covers all rooms. False if the settings or the server do not allow it.
+    private var usesPattern: Bool
+    /// The hubs with subscribers, for each room.
+    private var interest: [RoomName: [Int]] = [:]
+    /// Registrations that are waiting for Redis to confirm the subscription, by channel.
+    private var unconfirmed: [[UInt8]: [(hub: Int, room: RoomName)]] = [:]
+    private var queue: PublishQueue
+    /// Nothing is published before this time, because the server was busy.
+    private var pausedUntil = Instant.zero
+
+    init(_ context: BackplaneContext, probeChannel: [UInt8]) {
+        self.context = context
+        let settings = context.settings
+        queue = PublishQueue(limit: settings.queueCount, byteLimit: settings.queueBytes, window: settings.window)
+        usesPattern = settings.usesPattern
+        _ = subscriptions.want(.channel, probeChannel)
+        if usesPattern {
+            _ = subscriptions.want(.channel, context.names.prefix)
+            _ = subscriptions.want(.pattern, context.names.pattern)
+        }
+    }
+
+    /// Redis has confirmed every subscription.
+    var isSubscribed: Bool { subscriptions.isComplete }
+
+    private var isConnected: Bool { context.link.phase == .restoring || context.isUp }
+
+    // MARK: Time and the link
+
+    func tick() {
+        deliverLocally(queue.expired(at: context.now))
+        flush()
+    }
+
+    func onConnected() {
+        for command in subscriptions.restore() { context.sendOnSubscriber(command) }
+    }
+
+    func onLinkLost() {
+        let retries = context.settings.retryOnTimeout
+        if retries { context.counters.retried += UInt64(queue.sentCount) }
+        deliverLocally(queue.lost(retry: retries))
+        if context.link.isFallback { deliverLocally(queue.drain()) }
+        pausedUntil = .zero
+    }
+
+    // MARK: Subscriptions
+
+    func register(hub: Int, for room: RoomName) {
+        let owned = room.compacted()
+        if interest[owned]?.contains(hub) != true { interest[owned, default: []].append(hub) }
+        if !usesPattern {
+            let channel = context.names.channel(of: owned)
+            if let command = subscriptions.want(.channel, channel), isConnected { context.sendOnSubscriber(command) }
+            if context.isUp, !subscriptions.isAcknowledged(.channel, channel) {
+                unconfirmed[channel, default: []].append((hub, owned))
+                return
+            }
+        }
+        confirmRegistration(hub: hub, for: owned)
+    }
+
+    func unregister(hub: Int, from room: RoomName) {
+        guard var hubs = interest[room] else { return }
+        hubs.removeAll { $0 == hub }
+        interest[room] = hubs.isEmpty ? nil : hubs
+        guard hubs.isEmpty, !usesPattern else { return }
+        let channel = context.names.channel(of: room)
+        unconfirmed[channel] = nil
+        if let command = subscriptions.drop(.channel, channel), isConnected { context.sendOnSubscriber(command) }
+    }
+
+    /// Handles the confirmation of a subscription. Returns false if none was expected.
+    func onSubscribed(_ kind: SubscriptionTable.Kind, _ name: [UInt8]) -> Bool {
+        guard subscriptions.acknowledged(kind, name) else { return false }
+        confirmRegistrations(on: name)
+        return true
+    }
+
+    /// Handles an error on the subscriber connection, which may also be the reply to a keepalive PING. Returns true if
+    /// the pattern subscription was replaced with one subscription per room.
+    func onSubscriberError(_ error: String) -> Bool {
+        // A server that cannot save or is running a script rejects PING, but its subscriptions still work.
+        if subscriptions.isComplete || error.hasPrefix("MISCONF") { return false }
+        guard error.hasPrefix("NOPERM") else {
+            context.disconnect("the subscription is refused: \(error)")
+            return false
+        }
+        // Channels are subscribed to first. The ACL rule `&chat_system*` allows them but not the pattern, because Redis
+        // compares patterns literally.
+        let names = context.names
+        guard usesPattern, subscriptions.isAcknowledged(.channel, names.prefix) else {
+            context.disconnect(channelDenied: error)
+            return false
+        }
+        let pattern = String(decoding: names.pattern, as: UTF8.self)
+        context.emit(.refused("PSUBSCRIBE \(pattern): every room is subscribed by itself (ACL rule &\(pattern))"))
+        usesPattern = false
+        _ = subscriptions.drop(.pattern, names.pattern)
+        let channels = interest.keys.map { names.channel(of: $0) }.sorted { $0.lexicographicallyPrecedes($1) }
+        for channel in channels {
+            if let command = subscriptions.want(.channel, channel) { context.sendOnSubscriber(command) }
+        }
+        return true
+    }
+
+    /// Stops waiting for Redis to confirm subscriptions. Their rooms are served locally until the link is back.
+    func confirmAllRegistrations() {
+        let channels = unconfirmed.keys.sorted { $0.lexicographicallyPrecedes($1) }
+        for channel in channels { confirmRegistrations(on: channel) }
+    }
+
+    private func confirmRegistrations(on channel: [UInt8]) {
+        for (hub, room) in unconfirmed.removeValue(forKey: channel) ?? [] { confirmRegistration(hub: hub, for: room) }
+    }
+
+    private func confirmRegistration(hub: Int, for room: RoomName) {
+        context.notify(hub, .registered(room, head: RoomHead(epoch: 0, first: 1, next: 1), live: true))
+    }
+
+    // MARK: Publishing
+
+    func publish(_ body: ArraySlice<UInt8>, to room: RoomName) {
+        guard !context.link.isFallback else { return deliver(body, to: room, isLocal: true) }
+        let owned = room.compacted()
+        let item = PublishQueue.Item(
+            room: owned,
+            body: body,
+            channel: context.names.channel(of: owned),
+            payload: ChannelPayload.encode(body, policyTimeToLive: context.policy(for: owned).messageTimeToLive),
+            expectsEcho: usesPattern || interest[owned] != nil,
+            deadline: context.now + context.settings.socketTimeout
+        )
+        deliverLocally(queue.append(item))
+        flush()
+    }
+
+    /// Sends as many queued messages as the window allows.
+    func flush() {
+        guard context.isUp, context.now >= pausedUntil else { return }
+        while let item = queue.next() {
+            context.counters.published += 1
+            let command = RESPCommand("PUBLISH", RESPArgument(item.channel), RESPArgument(item.payload))
+            context.sendOnPublisher(command, for: .publish)
+        }
+    }
+
+    func onPublishReply(_ value: RESPValue) {
+        queue.answered(again: value.isBusy)
+        if value.isBusy {
+            pausedUntil = context.now + BackplaneContext.busyPause
+        } else if let error = value.errorText {
+            // No message would reach anybody, including this node's own subscribers.
+            if error.hasPrefix("NOPERM") { return context.disconnect(channelDenied: error) }
+            context.emit(.refused(error))
+        }
+        flush()
+    }
+
+    // MARK: Delivery
+
+    func onMessage(channel: [UInt8], payload: [UInt8]) {
+        context.counters.received += 1
+        queue.heard(channel: channel, payload: payload)
+        guard let room = context.names.room(of: channel) else { return }
+        let policy = context.policy(for: room)
+        guard !policy.deliveryClass.isLogged else {
+            context.counters.unplaced += 1
+            if context.counters.unplaced <= 10 { context.emit(.unplaced(room.description)) }
+            return
+        }
+        guard interest[room] != nil else { return }
+        let body = ChannelPayload.decode(payload, policyTimeToLive: policy.messageTimeToLive)
+        deliver(body[...], to: room, isLocal: false)
+    }
+
+    private func deliverLocally(_ items: [PublishQueue.Item]) {
+        for item in items { deliver(item.body, to: item.room, isLocal: true) }
+    }
+
+    private func deliver(_ body: ArraySlice<UInt8>, to room: RoomName, isLocal: Bool) {
+        if isLocal { context.counters.localBroadcasts += 1 }
+        guard let hubs = interest[room] else { return }
+        context.counters.broadcasts += 1
+        let publication = Publication(offset: 0, timestamp: context.wall, body: body)
+        for hub in hubs { context.notify(hub, .publications(room.compacted(), epoch: 0, [publication])) }
+    }
+}

@@ -1,0 +1,103 @@
+import Hubs
+import PeerProtocol
+import Primitives
+import RESP
+import Rooms
+
+/// Serves a hub's one-off reads: a room's history, missed messages, or a consumer's cursor.
+struct StreamFetcher {
+    /// A fetch is retried if the stream needs a new epoch, or if its epochs were not the expected ones.
+    struct Attempt {
+        fileprivate let hub: Int
+        fileprivate let fetch: RoomRequest.Fetch
+        fileprivate let number: Int
+
+        fileprivate var next: Attempt? { number < 4 ? Attempt(hub: hub, fetch: fetch, number: number + 1) : nil }
+    }
+
+    private let context: BackplaneContext
+    private let rooms: StreamRegistry
+    private let renewal: EpochRenewal
+
+    init(_ context: BackplaneContext, rooms: StreamRegistry, renewal: EpochRenewal) {
+        self.context = context
+        self.rooms = rooms
+        self.renewal = renewal
+    }
+
+    func fetch(_ fetch: RoomRequest.Fetch, for hub: Int) {
+        let attempt = Attempt(hub: hub, fetch: fetch, number: 1)
+        guard context.isUp else { return fail(attempt, with: .noQuorum) }
+        // Unless the room is open on this node, the first attempt only discovers its epochs.
+        send(attempt, lineage: rooms[fetch.room].flatMap { $0.state == .open ? $0.lineage : nil })
+    }
+
+    /// Requests the stream's state, and also the messages if there is a lineage to compute their ids from.
+    private func send(_ attempt: Attempt, lineage: StreamLineage?) {
+        let fetch = attempt.fetch
+        let key = context.names.stream(of: fetch.room)
+        var commands = rooms.openCommands(key: key, after: 0)
+        if fetch.limit > 0, fetch.from > 0, let lineage {
+            commands.append(
+                RESPCommand(
+                    "XRANGE",
+                    RESPArgument(key),
+                    RESPArgument(lineage.id(of: fetch.from).description),
+                    RESPArgument(StreamID(lineage.current.number, .max).description),
+                    "COUNT",
+                    RESPArgument(min(Int(fetch.limit), context.settings.historyLimit))
+                )
+            )
+        }
+        if attempt.number == 1 { commands += rooms.expiryCommands(for: fetch.room) }
+        context.sendOnPool(commands, for: .fetch(attempt, lineage))
+    }
+
+    func onReply(to attempt: Attempt, lineage: StreamLineage?, _ values: [RESPValue]?) {
+        let fetch = attempt.fetch
+        guard let values, values.count >= 3, let stream = StreamHead(groups: values[1], stream: values[2]) else {
+            return fail(attempt, with: .busy)
+        }
+        if renewal.isNeeded(for: stream, room: nil) {
+            guard let next = attempt.next else { return fail(attempt, with: .busy) }
+            return renewal.start(for: fetch.room, then: .fetch(next))
+        }
+        if let room = rooms[fetch.room], room.isBeingRead, room.epoch != stream.head.epoch { rooms.reopen(room) }
+        let wantsMessages =
+            fetch.limit > 0 && (1..<stream.head.next).contains(fetch.from)
+            && (fetch.epoch == 0 || fetch.epoch == stream.head.epoch)
+        if wantsMessages, lineage != stream.lineage {
+            guard let next = attempt.next else { return fail(attempt, with: .busy) }
+            return send(next, lineage: stream.lineage)
+        }
+        var reply = FetchReply(
+            partition: fetch.partition,
+            token: fetch.token,
+            room: fetch.room,
+            status: .ok,
+            head: stream.head
+        )
+        // Version 0.2.0 stored consumer names without the user.
+        let cursor = stream.cursor(of: fetch.consumer) ?? stream.cursor(of: ConsumerName.withoutUser(fetch.consumer))
+        if !fetch.consumer.isEmpty, let cursor {
+            reply.cursor = cursor.offset
+            reply.isCursorOfFormerEpoch = cursor.isOfFormerEpoch
+            reply.failures = stream.failures(of: fetch.consumer)
+        }
+        if wantsMessages, values.count > 3 {
+            reply.lineage = stream.lineage.origins
+            reply.publications = (values[3].elements ?? []).compactMap { StreamEntry($0)?.publication }
+        }
+        context.notify(attempt.hub, .fetched(token: fetch.token, fetch.room, .success(reply)))
+    }
+
+    /// Resumes a fetch after a renewal. `result` is the reply to its EXEC, which is null if another node was faster.
+    func onRenewed(_ attempt: Attempt, result: RESPValue?) {
+        guard result == .null || result?.elements != nil else { return fail(attempt, with: .busy) }
+        send(attempt, lineage: nil)
+    }
+
+    private func fail(_ attempt: Attempt, with error: RequestError) {
+        context.notify(attempt.hub, .fetched(token: attempt.fetch.token, attempt.fetch.room, .failure(error)))
+    }
+}

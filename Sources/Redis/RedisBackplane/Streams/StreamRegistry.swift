@@ -1,0 +1,112 @@
+import Primitives
+import RESP
+import Rooms
+
+/// The stored rooms that this node is using. It opens their streams and forgets idle ones.
+final class StreamRegistry {
+    /// How long a room stays closed after an error.
+    static let retryDelay = Interval.milliseconds(500)
+
+    /// Rooms keep their slots, so that the order of commands does not depend on a hash table.
+    private(set) var slots: [StreamRoom?] = []
+
+    private let context: BackplaneContext
+    private var freeSlots: [Int] = []
+    private var index: [RoomName: Int] = [:]
+
+    init(_ context: BackplaneContext) { self.context = context }
+
+    var readerCount: Int { max(1, context.settings.readers) }
+
+    subscript(name: RoomName) -> StreamRoom? {
+        guard let slot = index[name] else { return nil }
+        return slots[slot]
+    }
+
+    /// Returns nil if the room is new and the registry is full.
+    func findOrAdd(_ name: RoomName) -> StreamRoom? {
+        if let room = self[name] { return room }
+        guard index.count < context.settings.rooms else { return nil }
+        let owned = name.compacted()
+        let room = StreamRoom(
+            name: owned,
+            key: context.names.stream(of: owned),
+            reader: Int(owned.slot) % readerCount,
+            now: context.now
+        )
+        if let slot = freeSlots.popLast() {
+            slots[slot] = room
+            index[owned] = slot
+        } else {
+            index[owned] = slots.count
+            slots.append(room)
+        }
+        return room
+    }
+
+    /// Calls `body` for each room, and removes those that have been idle for a minute. The delay saves publishers
+    /// without a subscription from reopening the stream for every message.
+    func sweep(_ body: (StreamRoom) -> Void) {
+        for slot in slots.indices {
+            guard let room = slots[slot] else { continue }
+            body(room)
+            if room.isIdle, context.now - room.lastUsed > .seconds(60) {
+                index[room.name] = nil
+                slots[slot] = nil
+                freeSlots.append(slot)
+            }
+        }
+    }
+
+    // MARK: Opening
+
+    /// Requests the state of the room's stream. If that is not possible now, a later sweep retries.
+    func open(_ room: StreamRoom) {
+        guard context.isUp, room.startOpening(at: context.now) else { return }
+        let commands = openCommands(key: room.key, after: room.epoch) + expiryCommands(for: room.name)
+        context.sendOnPool(commands, for: .open(room.name))
+    }
+
+    func reopen(_ room: StreamRoom) {
+        room.close()
+        open(room)
+    }
+
+    /// Reopens the rooms in use, after a reconnect or a change of the server's history.
+    func reopenAll() {
+        for case let room? in slots {
+            room.close(until: .zero)
+            room.retention.invalidateExpiry()
+            if !room.isIdle { open(room) }
+        }
+    }
+
+    func closeAll() {
+        for case let room? in slots { room.close() }
+    }
+
+    func failOpening(_ room: StreamRoom, replies: [RESPValue]?) {
+        room.close(until: context.now + Self.retryDelay)
+        guard let replies else { return }
+        // BUSYGROUP only means that the group already exists. The first other error is the cause of those that follow.
+        let error = replies.lazy.compactMap(\.errorText).first { !$0.hasPrefix("BUSYGROUP") }
+        context.emit(.refused(error ?? "a stream without the group of its epoch"))
+    }
+
+    /// Returns the commands that create the stream if it does not exist, and read its epoch, bounds and cursors.
+    func openCommands(key: [UInt8], after epoch: UInt64) -> [RESPCommand] {
+        let created = StreamID(max(context.wall, epoch &+ 1), 0)
+        let name = RESPArgument(key)
+        return [
+            RESPCommand("XGROUP", "CREATE", name, "vencejo", RESPArgument(created.description), "MKSTREAM"),
+            RESPCommand("XINFO", "GROUPS", name), RESPCommand("XINFO", "STREAM", name),
+        ]
+    }
+
+    /// Returns the commands that give a new stream a TTL, so that it expires even if it is never written to.
+    func expiryCommands(for room: RoomName) -> [RESPCommand] {
+        let retention = context.policy(for: room).retentionMilliseconds
+        guard retention > 0 else { return [] }
+        return [RESPCommand("PEXPIRE", RESPArgument(context.names.stream(of: room)), RESPArgument(retention), "NX")]
+    }
+}
