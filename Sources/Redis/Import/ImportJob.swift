@@ -34,7 +34,7 @@ package enum ImportJob {
         }
     }
 
-    /// Returns false if some users were not taken.
+    /// Returns false if some users could not be imported.
     private static func copyUsers(_ settings: ImportRun.Settings, _ report: ImportReport) throws(ImportFailure) -> Bool
     {
         guard case .server(let source) = settings.source else { return true }
@@ -42,10 +42,10 @@ package enum ImportJob {
         do throws(ImportSocketError) {
             let outcome = try ImportUsers.copy(from: source, to: target)
             report.note("\(outcome.count) users")
-            for refusal in outcome.refusals { Output.error("vencejo: not taken: \(refusal)") }
+            for refusal in outcome.refusals { Output.error("vencejo: not imported: \(refusal)") }
             return outcome.refusals.isEmpty
         } catch {
-            throw .target("the users were not taken: \(error.description)")
+            throw .target("the users were not imported: \(error.description)")
         }
     }
 }

@@ -6,15 +6,15 @@ import RedisImport
 
 /// The clock of an import.
 enum ImportClock {
-    /// Seconds that never go back.
+    /// Monotonic time in seconds.
     static var now: Double { Double(MonotonicClock.now().nanoseconds) / 1e9 }
 }
 
-/// Asks a source where it is, over a connection of its own.
+/// Polls the source's replication offset over a separate connection.
 final class ImportProbe {
     private let endpoint: RedisEndpoint
     private var questions: RedisQuestions?
-    /// Nil if the source does not say.
+    /// Nil if the source does not report it.
     private(set) var offset: Int64?
 
     init(_ endpoint: RedisEndpoint) { self.endpoint = endpoint }
@@ -37,13 +37,13 @@ final class ImportProbe {
     }
 }
 
-/// Tells the user how an import goes.
+/// Reports the progress and the result of an import.
 final class ImportReport {
     /// All bytes that the source has sent.
     var bytes = 0
     /// True if a file ends within a command or a transaction.
     var isCutOff = false
-    /// After `finish`, whether everything was taken.
+    /// After `finish`, whether everything was imported.
     private(set) var isComplete = false
     private let isJSON: Bool
     private let terminal: Terminal
@@ -79,7 +79,7 @@ final class ImportReport {
         text += ", \(rate)/s, \(SizeText.short(byteRate))/s"
         if isFollowing, let behind { text += ", \(SizeText.short(behind)) behind" }
         terminal.setFooter([String(text.prefix(Terminal.columns - 1))])
-        // Without a terminal, every tenth second is enough.
+        // Without a terminal, print a line every ten seconds.
         if !terminal.isInteractive, now - lastLine >= 10 {
             lastLine = now
             terminal.line(text)
@@ -88,7 +88,7 @@ final class ImportReport {
         wasReady = wasReady || isReady
     }
 
-    /// `missing` is what the source has written since the last command that was taken.
+    /// `missing` is the number of bytes that the source has written since the last imported command.
     func finish(_ snapshot: SnapshotWriter, _ commands: CommandWriter, missing: Int) {
         let refusals = snapshot.refusals.rows + commands.refusals.rows
         isComplete = missing == 0 && refusals.isEmpty && !isCutOff
@@ -108,13 +108,13 @@ final class ImportReport {
         Output.line("\(snapshot.keys) keys and \(commands.commands) commands in \(seconds) s")
         for row in refusals {
             let example = row.example.isEmpty ? "" : ", for example \(row.example)"
-            Output.line("not taken: \(row.reason), \(row.count) times\(example)")
+            Output.line("not imported: \(row.reason), \(row.count) times\(example)")
         }
         if isCutOff { Output.line("the file ends within a command or a transaction, which was left out") }
         if missing > 0 {
-            Output.line("the source has written \(missing) bytes since then, which are not there")
+            Output.line("the source has written \(missing) bytes since then, which were not imported")
         } else if isComplete {
-            Output.line("everything that the source has sent is there")
+            Output.line("everything that the source has sent was imported")
         }
     }
 }

@@ -2,7 +2,7 @@ import Glibc
 import Locks
 import RedisImport
 
-/// How often the user has asked to end.
+/// Counts how often the user has asked the import to stop.
 final class ImportStop: Sendable {
     private let requests = Lock(0)
     func request() { requests.withLock { $0 += 1 } }
@@ -15,19 +15,19 @@ final class ImportRun {
         var source: ImportSource
         var endpoints: [RedisEndpoint]
         var replaces = false
-        /// The import ends when the source has been idle for so many seconds.
+        /// The import finishes when the source has been idle for this many seconds.
         var idleSeconds: Double?
         /// The largest argument of a command. 4 MiB is what nodes accept by default.
         var limit = (4 << 20) - 1024
-        /// How many seconds a source or a node that is away is waited for.
+        /// How many seconds to wait for an unreachable source or node.
         var timeout = 60.0
     }
 
     private enum Phase {
-        /// Nothing has been taken yet.
+        /// Nothing has been imported yet.
         case beginning
         case loading
-        /// The snapshot has been read, and its last keys are not answered yet.
+        /// The snapshot has been read, but its last keys are not acknowledged yet.
         case settling
         case following
     }
@@ -49,15 +49,15 @@ final class ImportRun {
     private var mark: ImportProgress
     /// True if the nodes have keys that the next snapshot may not have.
     private var mustClear = false
-    /// True if keys are there that this import has written.
+    /// True if the cluster contains keys that this import has written.
     private var hasWritten = false
     private var needsInput = true
     private var lastSecond = 0.0
     /// When somebody last wrote to the source.
     private var lastWrite = ImportClock.now
-    /// Where the source is, as it says itself.
+    /// Tracks the replication offset that the source reports.
     private var probe: ImportProbe?
-    /// Where the source was when the user asked to end.
+    /// The source's offset when the user asked to stop.
     private var goal: Int64?
     private var release = Release.later
     private var failures = 0
@@ -66,7 +66,7 @@ final class ImportRun {
     /// Whether keys have their real expiries; see `HeldExpiry`.
     private enum Release {
         case later
-        /// New commands have real expiries. Those before this offset may have others.
+        /// New commands carry their real expiries. Keys written before this offset may still have extended ones.
         case begun(Int64, ExpiryRelease)
         case done
     }
@@ -85,7 +85,7 @@ final class ImportRun {
         if let found, found.source == mark.source {
             mark = found
             mustClear = true
-            report.note("an import from \(mark.source) was interrupted: it goes on")
+            report.note("an import from \(mark.source) was interrupted: resuming")
         } else if found != nil || count > 0 {
             guard settings.replaces else {
                 let what = found.map { "keys of an unfinished import from \($0.source)" } ?? "\(count) keys"
@@ -94,13 +94,13 @@ final class ImportRun {
             mustClear = true
         }
         if mustClear, !settings.source.isServer {
-            report.note("reading \(mark.source) to its end, before keys are deleted for it")
+            report.note("verifying \(mark.source) before deleting any keys")
             try settings.source.check(limit: settings.limit, stop)
         }
         (source, reader) = try settings.source.open(from: mark.position, limit: settings.limit)
         translator = CommandTranslator(holdsExpiries: mark.holdsExpiries, limit: settings.limit)
         translator.database = mark.database
-        // Nobody knows what an interrupted import has written.
+        // An interrupted import may have written hash fields with expiries, so assume that it did.
         translator.hasFieldDeadlines = mark.holdsExpiries
         snapshot = SnapshotWriter(lanes: 0, holdsExpiries: false)
         commands = CommandWriter(mark: mark)
@@ -109,7 +109,7 @@ final class ImportRun {
 
     deinit { buffer.deallocate() }
 
-    /// Returns when everything is there, or when the user has asked to end.
+    /// Returns when everything is imported, or when the user has asked to stop.
     func run() throws(ImportFailure) {
         while true {
             do throws(ImportFailure) {
@@ -123,7 +123,7 @@ final class ImportRun {
         }
     }
 
-    /// Moves what can be moved. Returns true at the end.
+    /// Runs one iteration of the loop. Returns true when the import is done.
     private func turn() throws(ImportFailure) -> Bool {
         try takeEvents()
         try sendAndReceive()
@@ -268,13 +268,13 @@ final class ImportRun {
         phase = .loading
     }
 
-    /// Waits until no key is on its way to a node, where it would arrive after all keys were deleted.
+    /// Waits until no key is in flight, since it could otherwise arrive after the FLUSHALL.
     private func finishLanes() throws(ImportFailure) {
         phase = .settling
         while !snapshot.isIdle { try sendAndReceive() }
     }
 
-    /// All keys of the snapshot are there. From now on, an interrupted import can go on from where it is.
+    /// Called when the whole snapshot is stored. From here on, an interrupted import can resume.
     private func beginFollowing() throws(ImportFailure) {
         lanes = []
         mark.position = reader.position
@@ -282,12 +282,12 @@ final class ImportRun {
         commands = CommandWriter(mark: mark)
         try connectFollower()
         phase = .following
-        // What was written meanwhile is still to come.
+        // The writes made during the snapshot have yet to arrive, so restart the idle timer.
         lastWrite = ImportClock.now
-        report.note("the snapshot is there: \(snapshot.keys) keys")
+        report.note("the snapshot is loaded: \(snapshot.keys) keys")
     }
 
-    /// The source goes on from where the last connection, or the last import, has ended.
+    /// The source resumes where the last connection, or the last import, left off.
     private func resume() throws(ImportFailure) {
         if phase == .beginning {
             try connectFollower()
@@ -312,7 +312,7 @@ final class ImportRun {
 
     private var hasFieldDeadlines: Bool { snapshot.hasFieldDeadlines || translator.hasFieldDeadlines }
 
-    /// Gives some keys their real expiries back, as soon as the import has caught up.
+    /// Once the import has caught up, restores the real expiries of the next batch of keys.
     private func releaseExpiries() throws(ImportFailure) {
         switch release {
         case .later where isCaughtUp:
@@ -332,14 +332,14 @@ final class ImportRun {
 
     // MARK: The end
 
-    /// True if the nodes have all that the source has, but for what has happened within the last moment.
+    /// True if the cluster has everything except the source's most recent writes.
     private var isCaughtUp: Bool {
         guard phase == .following, needsInput else { return false }
         guard settings.source.isServer else { return source.isAtEnd && source.isLast && commands.isIdle }
         return probe?.bytesBehind(commands.applied) ?? 0 < 1 << 20
     }
 
-    /// The bytes that the source has written since the last command that was taken.
+    /// The bytes that the source has written since the last imported command.
     private var missing: Int {
         let behind = probe?.bytesBehind(commands.applied) ?? 0
         // A server that nobody writes to still sends PING.
@@ -351,15 +351,15 @@ final class ImportRun {
         guard stop.count > 0 else {
             guard let seconds = settings.idleSeconds, now - lastWrite >= seconds else { return false }
             guard isReleased, isCaughtUp, commands.isIdle else { return false }
-            // The last answer may be older than the last write.
+            // The last probe may predate the last write.
             probe?.ask()
             return missing == 0
         }
-        guard phase == .following else { throw .source("the import was ended before all keys were there") }
+        guard phase == .following else { throw .source("the import was stopped before all keys were copied") }
         if goal == nil {
             probe?.ask()
             goal = probe?.offset ?? reader.position?.offset ?? 0
-            report.note("ending, when everything that the source has sent by now is there")
+            report.note("finishing once everything that the source has sent so far is imported")
         }
         guard let applied = commands.applied?.offset, applied >= goal ?? 0, isReleased else {
             return stop.count > 1
@@ -368,7 +368,7 @@ final class ImportRun {
     }
 
     private func isFileAtEnd() throws(ImportFailure) -> Bool {
-        guard stop.count == 0 else { throw .source("the import was ended before all keys were there") }
+        guard stop.count == 0 else { throw .source("the import was stopped before all keys were copied") }
         guard source.isAtEnd, needsInput, phase != .settling else { return false }
         // The first file of an AOF is empty if the server has begun without keys.
         if phase == .following || phase == .beginning, reader.isAtBoundary, try source.openNext() {
@@ -381,7 +381,7 @@ final class ImportRun {
         return commands.isIdle && isReleased
     }
 
-    // MARK: Losses
+    // MARK: Lost connections
 
     private func recover(from failure: ImportFailure) throws(ImportFailure) {
         do throws(ImportFailure) {
@@ -392,7 +392,7 @@ final class ImportRun {
             case .targetLost(let reason), .mustBeginAnew(let reason):
                 failures += 1
                 guard failures < ImportRun.attempts else { throw .target(reason) }
-                report.note("\(reason): the import begins anew")
+                report.note("\(reason): restarting the import")
                 try findTarget(nil)
                 phase = .beginning
                 lanes = []
@@ -405,9 +405,9 @@ final class ImportRun {
         }
     }
 
-    /// Connects again. Without a reason, everything begins anew.
+    /// Reconnects to the source. If `reason` is nil, the import restarts from scratch.
     private func findSource(_ reason: String?) throws(ImportFailure) {
-        if let reason { report.note("the source is away: \(reason)") }
+        if let reason { report.note("lost the connection to the source: \(reason)") }
         let isFollowing = phase == .following && reason != nil
         let position = isFollowing ? reader.position : phase == .beginning && reason != nil ? mark.position : nil
         let end = ImportClock.now + settings.timeout
@@ -421,15 +421,15 @@ final class ImportRun {
                 usleep(500_000)
             }
         }
-        guard isFollowing else { throw .source("the source does not answer any more") }
+        guard isFollowing else { throw .source("the source has stopped responding") }
         try drain()
         throw .source(
-            "the source does not answer any more. Everything that it had sent is there, and can be used. If the source "
-                + "returns, the same command goes on from here"
+            "the source has stopped responding. Everything that it sent was imported and is usable. If the source "
+                + "returns, the same command resumes from here"
         )
     }
 
-    /// Carries out what has arrived from a source that is gone.
+    /// Applies the commands that were received before the source disappeared.
     private func drain() throws(ImportFailure) {
         probe = nil
         needsInput = true
@@ -455,9 +455,9 @@ final class ImportRun {
         }
     }
 
-    /// Finds a node that answers, and how far it is.
+    /// Reconnects to any node, and reads the import's progress from it.
     private func findTarget(_ reason: String?) throws(ImportFailure) {
-        if let reason { report.note("a node is away: \(reason)") }
+        if let reason { report.note("lost the connection to a node: \(reason)") }
         let end = ImportClock.now + settings.timeout
         while true {
             do throws(ImportFailure) {
@@ -474,22 +474,22 @@ final class ImportRun {
         }
     }
 
-    /// Deletes all keys, and the libraries of functions that the last snapshot has brought.
+    /// Deletes all keys, and the function libraries that the last snapshot created.
     private func clearTarget() throws(ImportFailure) {
         _ = try target.ask("FLUSHALL")
         // The node may have refused one of them, or have lost its answer.
         for name in snapshot.libraries { _ = try? target.ask("FUNCTION", "DELETE", name) }
     }
 
-    /// Deletes what an import has written that has failed before it was complete.
+    /// Rolls back an import that failed before its snapshot was complete.
     private func leaveNothing() {
         guard hasWritten, phase != .following else { return }
         do throws(ImportFailure) {
             if phase == .loading { try finishLanes() }
             try clearTarget()
-            report.note("the cluster has no keys: what was there of the import is deleted")
+            report.note("the cluster has no keys: the partial import was deleted")
         } catch {
-            report.note("keys of the import are left: the same command deletes them and begins anew")
+            report.note("some imported keys remain: run the same command to delete them and start over")
         }
     }
 }

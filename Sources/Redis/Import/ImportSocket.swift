@@ -8,7 +8,7 @@ package struct ImportSocketError: Error, CustomStringConvertible {
     package init(description: String) { self.description = description }
 }
 
-/// A TCP connection that does not block, for a loop around poll(2), with or without TLS.
+/// A non-blocking TCP connection for a poll(2) loop, with optional TLS.
 final class ImportSocket {
     let descriptor: Int32
     private let tls: TLSSession?
@@ -16,7 +16,7 @@ final class ImportSocket {
     private var unsent: [UInt8] = []
     private var sent = 0
 
-    /// The most bytes that an unfinished record of TLS may have kept back.
+    /// Space reserved in the read buffer for a partial TLS record that OpenSSL may be holding.
     private static let record = 20 << 10
 
     /// Connects to the first address of the host that answers within five seconds.
@@ -95,7 +95,7 @@ final class ImportSocket {
                     bytes.removeAll(keepingCapacity: true)
                     unsent = tls.takeOutput()
                 } else {
-                    // The arrays change places, so that neither is copied.
+                    // Swap the arrays to avoid a copy.
                     swap(&unsent, &bytes)
                 }
                 guard isSending else { return }
@@ -127,8 +127,7 @@ final class ImportSocket {
         }
     }
 
-    /// Writes what the network has brought into `buffer`, or returns nil if it was only a part of a record, or of the
-    /// handshake.
+    /// Decrypts `bytes` into `buffer`. Returns nil if they held only a partial record or handshake data.
     private func decrypted(
         _ bytes: UnsafeRawBufferPointer,
         _ tls: TLSSession,
@@ -138,12 +137,12 @@ final class ImportSocket {
         do throws(OpenSSLError) { try tls.receive(bytes, into: &plain) } catch {
             throw ImportSocketError(description: error.description)
         }
-        // The handshake may have an answer, or what was to be sent after it.
+        // The handshake may have produced a reply, or released data that was waiting for it.
         unsent += tls.takeOutput()
         var nothing: [UInt8] = []
         try send(&nothing)
         guard !plain.isEmpty else { return nil }
-        precondition(plain.count <= buffer.count, "a record of TLS is longer than it may be")
+        precondition(plain.count <= buffer.count, "a TLS record exceeds the maximum length")
         buffer.copyBytes(from: plain)
         return UnsafeRawBufferPointer(rebasing: buffer[..<plain.count])
     }

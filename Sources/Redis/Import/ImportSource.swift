@@ -9,14 +9,14 @@ enum ImportSource {
     case server(RedisEndpoint)
     case files([String], name: String)
 
-    /// Reads the address of a server, or the path of an RDB file, an AOF file, or a directory with the parts of an AOF.
+    /// Parses the URL of a server, or the path of an RDB file, an AOF file or a multi-part AOF directory.
     init(_ text: String) throws(ImportFailure) {
         if text.hasPrefix("redis://") || text.hasPrefix("rediss://") {
             let url: RedisURL
             do throws(RedisURL.Malformed) {
                 url = try RedisURL(text)
             } catch {
-                throw .source("the address of the source \(error.reason)")
+                throw .source("the source URL \(error.reason)")
             }
             self = .server(RedisEndpoint(url))
             return
@@ -34,7 +34,7 @@ enum ImportSource {
         if information.st_mode & S_IFMT == S_IFDIR {
             let names = (try? PosixDisk().list(text)) ?? []
             guard let name = names.first(where: { $0.hasSuffix(".manifest") }) else {
-                throw .source("\(text) has no manifest of an AOF: name a file, or the directory appendonlydir")
+                throw .source("\(text) contains no AOF manifest: name a file, or the directory appendonlydir")
             }
             manifest = "\(text)/\(name)"
         } else if !text.hasSuffix(".manifest") {
@@ -43,19 +43,19 @@ enum ImportSource {
             return
         }
         guard let parts = AOFManifest.files(of: try ImportSource.text(of: manifest)), !parts.isEmpty else {
-            throw .source("\(manifest) is no manifest of an AOF")
+            throw .source("\(manifest) is not an AOF manifest")
         }
         let directory = manifest.lastIndex(of: "/").map { manifest[...$0] } ?? ""
         self = .files(parts.map { directory + $0 }, name: text)
     }
 
-    /// Keeps what comes from a pipe, because a source may be read twice. Nobody has to delete the file.
+    /// Spools a pipe to an unlinked temporary file, because a source may be read twice.
     private static func spool(_ path: String) throws(ImportFailure) -> String {
         let folder = ProcessEnvironment.all["TMPDIR"] ?? "/tmp"
         var template = Array("\(folder)/vencejo-import-XXXXXX".utf8CString)
         let copy = mkstemp(&template)
         func failed(_ what: String) -> ImportFailure { .source("\(what): \(String(cString: strerror(errno)))") }
-        guard copy >= 0 else { throw failed("no place for what comes from \(path), in $TMPDIR") }
+        guard copy >= 0 else { throw failed("cannot buffer \(path) in $TMPDIR") }
         unlink(template)
         let input = try FileInput([path])
         let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 16)
@@ -64,7 +64,7 @@ enum ImportSource {
             var rest = bytes[...]
             while !rest.isEmpty {
                 let count = write(copy, UnsafeRawBufferPointer(rebasing: rest).baseAddress, rest.count)
-                guard count > 0 else { throw failed("no place for what comes from \(path), in \(folder)") }
+                guard count > 0 else { throw failed("cannot buffer \(path) in \(folder)") }
                 rest = rest.dropFirst(count)
             }
         }
@@ -96,7 +96,7 @@ enum ImportSource {
         }
     }
 
-    /// Reads files to their end without taking anything. Throws if one of them is damaged or cut off.
+    /// Reads all files without importing anything. Throws if one is damaged or truncated.
     func check(limit: Int, _ stop: ImportStop) throws(ImportFailure) {
         guard case .files(let paths, _) = self else { return }
         let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 16)
@@ -106,7 +106,7 @@ enum ImportSource {
             var reader = SourceReader(limit: limit)
             var isInTransaction = false
             while let bytes = file.receive(buffer) {
-                guard stop.count == 0 else { throw .source("the import was ended before it began") }
+                guard stop.count == 0 else { throw .source("the import was stopped before it began") }
                 reader.feed(bytes)
                 do throws(SourceError) {
                     while let event = try reader.next() {
@@ -120,14 +120,14 @@ enum ImportSource {
             }
             guard reader.isAtBoundary, !isInTransaction else {
                 throw .source(
-                    "\(path) is cut off, and no key was deleted for it. If it is an AOF file, redis-check-aof --fix "
+                    "\(path) is truncated, so no keys were deleted. If it is an AOF file, redis-check-aof --fix "
                         + "removes what is incomplete at its end"
                 )
             }
         }
     }
 
-    /// Begins to read. A server is asked to go on from `position`.
+    /// Opens the source. A server is asked to resume from `position`.
     func open(
         from position: ReplicationPosition?,
         limit: Int
@@ -162,7 +162,7 @@ protocol ImportInput {
     var isAtEnd: Bool { get }
     /// True if no other file follows.
     var isLast: Bool { get }
-    /// Begins the next file. Returns false if there is none.
+    /// Opens the next file. Returns false if there is none.
     func openNext() throws(ImportFailure) -> Bool
 }
 

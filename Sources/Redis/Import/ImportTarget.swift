@@ -1,7 +1,7 @@
 import RESP
 import RedisImport
 
-/// What an import asks the nodes and tells them, apart from the keys themselves.
+/// The import's control connection to the cluster, for everything except the keys themselves.
 final class ImportTarget {
     let endpoints: [RedisEndpoint]
     private var questions: RedisQuestions
@@ -24,7 +24,7 @@ final class ImportTarget {
         throw .target("no node answers: " + reasons.joined(separator: "; "))
     }
 
-    /// The node that answers questions, which also gets the keys.
+    /// The connected node, which also receives the keys.
     var endpoint: RedisEndpoint { questions.endpoint }
 
     func reconnect() throws(ImportFailure) { questions = try ImportTarget.connect(endpoints) }
@@ -71,7 +71,7 @@ final class ImportTarget {
 
     // MARK: Expiries
 
-    /// Takes a step of the walk that gives keys their real expiries back. Returns true at its end.
+    /// Advances the scan that restores the keys' real expiries. Returns true when it is complete.
     func advance(_ release: inout ExpiryRelease, written: Int) throws(ImportFailure) -> Bool {
         let progress = try release.advance(written: written) { (commands) throws(ImportFailure) in
             try self.ask(commands)
@@ -82,9 +82,9 @@ final class ImportTarget {
     }
 }
 
-/// Why an import ends or begins anew.
+/// Why an import fails or restarts.
 enum ImportFailure: Error {
-    /// Nothing can be done without the user.
+    /// Fatal: the user has to act.
     case source(String)
     case target(String)
     /// The connection to the source is gone, or the source asks to come back later.
@@ -111,7 +111,7 @@ extension ImportFailure {
         case .file(.noRDBFile): self = .source("this is neither an RDB file nor an AOF file")
         case .file(.newerVersion(let version)):
             self = .source(
-                "the snapshot has RDB version \(version); known are those up to 13 (Redis 8.6), and 80 (Valkey 9.0)"
+                "the snapshot has RDB version \(version); supported versions are up to 13 (Redis 8.6), and 80 (Valkey 9.0)"
             )
         case .file(.unknownType(let type)): self = .source("the snapshot has a value of the unknown type \(type)")
         case .file(.damaged): self = .source("the snapshot is damaged")

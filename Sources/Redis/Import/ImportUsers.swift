@@ -1,15 +1,14 @@
 import RESP
 
-/// Takes over the users of a Redis server's access control lists.
+/// Imports the ACL users of a Redis server.
 enum ImportUsers {
     struct Outcome {
         var count = 0
-        /// Why users were not taken.
+        /// Why users could not be imported.
         var refusals: [String] = []
     }
 
-    /// Users of the same name are replaced. The default user stays as it is, because programs that do not log in have
-    /// what the cluster's operator lets them have.
+    /// Users of the same name are replaced. The default user is skipped, because the cluster's operator decides what unauthenticated clients may do.
     static func copy(from source: RedisEndpoint, to target: RedisEndpoint) throws(ImportSocketError) -> Outcome {
         let list = try RedisQuestions(source).ask("ACL", "LIST")
         if let error = list.errorText { return Outcome(refusals: ["\(source.name): \(error)"]) }

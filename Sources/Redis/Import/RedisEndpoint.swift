@@ -5,7 +5,7 @@ import SystemOpenSSL
 
 /// A Redis server or a node, and how to log in.
 package struct RedisEndpoint: Sendable {
-    /// Files in PEM. Without authorities, the system's are used.
+    /// Paths of PEM files. Without a CA file, the system's CAs are used.
     struct TLSFiles: Sendable, Equatable {
         var authorities = ""
         var certificate = ""
@@ -30,7 +30,7 @@ package struct RedisEndpoint: Sendable {
         user = url.user
         password = url.password
         guard url.isTLS else { return }
-        // The names of redis-py.
+        // The parameter names are those of redis-py.
         func file(_ name: String) -> String { url.parameters.first { $0.name == name }?.value ?? "" }
         tls = TLSFiles(
             authorities: file("ssl_ca_certs"),

@@ -2,7 +2,7 @@ import Glibc
 import RESP
 import RedisImport
 
-/// A connection that waits for each answer.
+/// A Redis connection that blocks until its replies arrive.
 package final class RedisQuestions {
     package let endpoint: RedisEndpoint
     private let socket: ImportSocket
@@ -20,7 +20,7 @@ package final class RedisQuestions {
         try ask([words.map { Array($0.utf8) }])[0]
     }
 
-    /// Sends all commands at once, and returns their answers.
+    /// Pipelines the commands, and returns their replies.
     package func ask(_ commands: [[[UInt8]]], seconds: Int32 = 30) throws(ImportSocketError) -> [RESPValue] {
         session.send(commands)
         var replies: [RESPValue] = []
@@ -37,7 +37,7 @@ package final class RedisQuestions {
             do {
                 replies += try session.receive(bytes)
             } catch {
-                throw ImportSocketError(description: "\(endpoint.name) is no Redis server")
+                throw ImportSocketError(description: "\(endpoint.name) is not a Redis server")
             }
         }
         return replies

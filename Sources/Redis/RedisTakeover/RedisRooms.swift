@@ -7,13 +7,12 @@ import RESP
 import RedisBackplane
 import Rooms
 
-/// Copies the rooms of Redis mode into the cluster. The cluster says how far each room is, so a pass copies only what
-/// is new, whichever node has made the one before. Nothing in Redis changes.
+/// Copies the rooms of Redis mode into the cluster. The cluster reports each room's position, so a pass copies only new messages, no matter which node ran the previous one. Redis is not modified.
 final class RedisRooms {
-    /// Rooms whose state is asked for together, and rooms whose messages are.
+    /// How many rooms to inspect, and how many to read messages from, in one round trip.
     private static let listed = 256
     private static let read = 16
-    /// Bytes that are on their way to the log at a time, beside the clients' messages.
+    /// The maximum bytes in flight to the log, on top of the clients' own messages.
     private static let window = 1 << 20
 
     private let redis: any TakeoverSource
@@ -21,8 +20,8 @@ final class RedisRooms {
     private let names: RedisNames
     private let report: ((inout TakeoverReport) -> Void) -> Void
 
-    // Of the current pass.
-    /// The server's history of writes.
+    // The state of the current pass.
+    /// Identifies the server's write history, to detect a failover.
     private var history = ""
     private var epochs: [RoomName: UInt64] = [:]
     private var copied = 0
@@ -45,7 +44,7 @@ final class RedisRooms {
 
     /// The nodes that are connected. Others may share the server under another prefix.
     func users() async throws -> [String] {
-        // Without the right to ask, only the nodes of the file are known.
+        // If the ACL forbids CLIENT LIST, only the nodes in the configuration are known.
         let list = try await redis.ask([RESPCommand("CLIENT", "LIST")])[0].text ?? ""
         var nodes: Set<String> = []
         for field in list.split(whereSeparator: { $0 == " " || $0 == "\n" }) where field.hasPrefix("name=vencejo:") {
@@ -74,7 +73,7 @@ final class RedisRooms {
         return reply
     }
 
-    /// Empty without the right to ask.
+    /// Empty if the ACL forbids INFO.
     private func askHistory() async throws -> String {
         let info = try await redis.ask([RESPCommand("INFO", "server"), RESPCommand("INFO", "replication")])
         return ServerHistory(info: info.map { $0.text ?? "" }.joined(separator: "\n")).id
@@ -125,7 +124,7 @@ final class RedisRooms {
         }
     }
 
-    /// Tells the cluster of these streams, and learns how far it has them.
+    /// Registers these streams with the cluster, and learns how much of each it already has.
     private func begin(_ keys: [[UInt8]]) async throws -> [StreamCopy] {
         let replies = try await redis.ask(
             keys.flatMap {
@@ -137,11 +136,11 @@ final class RedisRooms {
         var seen: Set<RoomName> = []
         for (row, key) in keys.enumerated() {
             let answers = replies[(row * 2)..<(row * 2 + 2)]
-            // It has expired since it was listed, or is no stream.
+            // The key has expired since it was listed, or is not a stream.
             let errors = answers.compactMap(\.errorText)
             if errors.contains(where: { $0.contains("no such key") || $0.hasPrefix("WRONGTYPE") }) { continue }
             let values = try answers.map(RedisRooms.checked)
-            // Without an epoch, the stream is another program's. SCAN may name a key twice.
+            // A stream without an epoch belongs to another application. SCAN may return a key twice.
             guard let room = names.room(ofStream: key), epochs[room] == nil, seen.insert(room).inserted,
                 let stream = StreamHead(groups: values[0], stream: values[1]),
                 RoomPart.fits(room: room, head: stream.head)
@@ -160,7 +159,7 @@ final class RedisRooms {
         return copies
     }
 
-    /// Idempotency keys outlive their messages, so they have keys of their own.
+    /// Idempotency keys outlive their messages, so they are stored in separate Redis keys.
     private func copyKeys(_ keys: [[UInt8]]) async throws {
         let replies = try await redis.ask(
             keys.flatMap { [RESPCommand("MGET", RESPArgument($0)), RESPCommand("PTTL", RESPArgument($0))] }
@@ -168,7 +167,7 @@ final class RedisRooms {
         let began = WallClock.now() - min(WallClock.now(), redis.configuration.limits.idempotencyWindow.milliseconds)
         var parts: [RoomPart] = []
         for (row, key) in keys.enumerated() {
-            // One that is only reserved belongs to a message that was not acknowledged.
+            // A key that is only reserved belongs to a message that was never acknowledged.
             guard let (room, id) = names.message(ofKey: key), id.count <= 255, let epoch = epochs[room],
                 let place = try RedisRooms.checked(replies[row * 2]).elements?.first.flatMap({ KeyRecord($0).id }),
                 let left = try RedisRooms.checked(replies[row * 2 + 1]).number, left > 0, place.sequence < .max

@@ -6,15 +6,14 @@ import Locks
 import PeerProtocol
 import Primitives
 
-/// Why a takeover cannot begin or go on. The rooms stay in Redis.
+/// Why a takeover cannot start or continue. The rooms stay in Redis.
 package struct TakeoverRefusal: Error, CustomStringConvertible {
     package let description: String
 
     package init(_ description: String) { self.description = description }
 }
 
-/// Finishes the takeover of the rooms from Redis, at the node that an operator has asked: copies the rooms while
-/// clients use them, lets all nodes pause, copies the rest, and removes the record.
+/// Completes the takeover from Redis on the node that received the operator's request: copies the rooms while clients use them, pauses all nodes, copies the rest, and removes the takeover record.
 package final class TakeoverRun: Sendable {
     private let node: any TakeoverHost
     private let progress = RankedLock(.registry, TakeoverReport(state: .redis))
@@ -27,7 +26,7 @@ package final class TakeoverRun: Sendable {
 
     package init(_ node: any TakeoverHost) { self.node = node }
 
-    /// Returns how far the takeover is. With `begins`, it goes on in the background, unless it does so already.
+    /// Returns the takeover's progress. With `begins`, starts it in the background unless it is already running.
     package func answer(begins: Bool) async -> TakeoverReport {
         let isDone = await node.record() == nil
         return progress.withLock { progress in
@@ -93,8 +92,7 @@ package final class TakeoverRun: Sendable {
         progress.withLock { $0.pauseMilliseconds = Int((MonotonicClock.now() - began).milliseconds) }
     }
 
-    /// What a node outside the cluster writes to Redis would reach nobody, and messages that are acknowledged after the
-    /// takeover need all their copies.
+    /// Requires that all nodes have joined and that the cluster is healthy. Otherwise a node could keep writing to a Redis that nobody reads, or messages acknowledged after the takeover would lack replicas.
     private func checkNodes(_ rooms: RedisRooms) async throws {
         let members = node.members.map(\.name)
         let listed = node.configuration.nodes.map(\.id)
@@ -106,11 +104,11 @@ package final class TakeoverRun: Sendable {
             )
         }
         guard await node.isClusterHealthy() else {
-            throw TakeoverRefusal("the cluster is not whole: wait until vencejo status says that it is")
+            throw TakeoverRefusal("the cluster is not healthy: wait until vencejo status says that it is")
         }
     }
 
-    /// Waits until no member uses Redis any more. A node that is down may only be out of reach, and still be writing.
+    /// Waits until every member has stopped using Redis. Nodes that appear down are not skipped: they may only be partitioned from this one, and still be writing.
     private func awaitUsers(until deadline: Instant) async throws {
         while let record = await node.record() {
             let names = node.members.filter { member in record.users.contains { $0.node == member.id } }
@@ -118,7 +116,7 @@ package final class TakeoverRun: Sendable {
             guard !names.isEmpty else { return }
             guard MonotonicClock.now() < deadline else {
                 throw TakeoverRefusal(
-                    "no word that \(names.joined(separator: ", ")) no longer use Redis: see to it that they run and "
+                    "no confirmation that \(names.joined(separator: ", ")) no longer use Redis: check that they can "
                         + "reach it, or remove them with vencejo forget"
                 )
             }
@@ -126,7 +124,7 @@ package final class TakeoverRun: Sendable {
         }
     }
 
-    /// Changes the record, however often other changes come first. Nil removes it.
+    /// Updates the record, retrying whenever a concurrent change wins. Nil removes it.
     private func change(_ changed: (Takeover) throws -> Takeover?) async throws {
         while let record = await node.record() {
             let wanted = try changed(record)

@@ -117,7 +117,7 @@ package struct AdminClient: Equatable, Sendable, CustomStringConvertible {
             }
         }
         if let reason = error as? IOError { return explain(reason) }
-        return error is DecodingError ? "what answers there is no node of this program" : "\(error)"
+        return error is DecodingError ? "the server at this address is not a Vencejo node" : "\(error)"
     }
 
     private static func explain(_ error: IOError) -> String {

@@ -12,8 +12,7 @@ package struct ClusterAdmin: Sendable {
     package struct Door: Sendable {
         package var client: AdminClient
         package var report: StatusReport
-        /// True if the node forwards requests and says which node an answer is from. Programs before feature level 2 do
-        /// neither.
+        /// True if the node forwards requests and names the node that answered. Versions before feature level 2 do neither.
         var passesOn: Bool
         package var name: String { report.node }
 
@@ -51,8 +50,7 @@ package struct ClusterAdmin: Sendable {
     /// The timeout of a forwarded command. A node answers it only when the change is on a disk, or agreed on.
     private static let commandTimeout = Interval.seconds(12)
 
-    /// How long the other admin addresses have after a node has answered through which they can be asked. A firewall
-    /// that drops their packets would otherwise cost the whole timeout.
+    /// How long to wait for the remaining admin ports once a node that can forward requests has answered. A firewall that drops their packets would otherwise cost the whole timeout.
     private static let grace = Duration.milliseconds(500)
 
     /// Asks all admin addresses of the file at the same time. With `wanted`, returns as soon as that node has answered.
@@ -119,11 +117,11 @@ package struct ClusterAdmin: Sendable {
         guard isLocal, configuration.nodes.contains(where: { !ClusterConfiguration.Node.isLoopback($0.host) }) else {
             return "Is the cluster running? Try: vencejo cluster"
         }
-        return "Admin ports are reached on their own machines only (admin.host = \"\(configuration.admin.host)\"): run "
-            + "this on one where a node runs."
+        return "Admin ports accept only local connections (admin.host = \"\(configuration.admin.host)\"): run "
+            + "this on a node's machine."
     }
 
-    // MARK: Who belongs to it
+    // MARK: Members
 
     /// The report of the best-informed node. Nil if no node of a cluster answers.
     private var best: StatusReport? {
@@ -159,7 +157,7 @@ package struct ClusterAdmin: Sendable {
         return listed + others.sorted { $0.id < $1.id }
     }
 
-    // MARK: Asking
+    // MARK: Requests to one node
 
     /// Returns the answer of the node `name`, asked directly or through another node.
     package func send(
@@ -195,7 +193,7 @@ package struct ClusterAdmin: Sendable {
         }
         let told = configuration.node(id: name) == nil ? best?.nodes.first { $0.name == name }?.admin : nil
         if let client = told.flatMap(AdminClient.init(address:)) {
-            // This address is only hearsay, from the report of an old program. Another node may be there.
+            // An older version reported this address, and another node may be listening there. Check the name first.
             if let report = try? await client.status(timeout: timeout), report.node == name {
                 return try await ask(client, path, timeout)
             }
@@ -222,7 +220,7 @@ package struct ClusterAdmin: Sendable {
             parts += reasons.prefix(1)
         } else if let door = doors.first(where: { $0.client == own }) ?? doors.first {
             parts.append(
-                "\(door.client) is \(door.name), whose program is too old to pass this on: run the command on the "
+                "\(door.client) is \(door.name), whose version is too old to forward this: run the command on the "
                     + "machine of \(name), or upgrade \(door.name)"
             )
         } else if own == nil {
@@ -231,7 +229,7 @@ package struct ClusterAdmin: Sendable {
         return parts.joined(separator: "; ")
     }
 
-    // MARK: All of them
+    // MARK: Requests to all nodes
 
     /// Returns every node's report about itself, or the reason why there is none.
     package func survey(timeout: Interval = .seconds(3)) async -> [Answer] {

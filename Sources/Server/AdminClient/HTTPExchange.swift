@@ -6,7 +6,7 @@ import Primitives
 import SystemOpenSSL
 import WebSocket
 
-/// How a client uses TLS. Both files are empty if it shows no certificate.
+/// A client's certificate and key for mTLS. Both paths are empty if it presents no certificate.
 package struct TLSIdentity: Equatable, Sendable {
     private var certificate = ""
     private var key = ""
@@ -101,7 +101,7 @@ final class ResponseCollector: ChannelInboundHandler {
 
     private static let limit = 64 << 20
     private let promise: EventLoopPromise<HTTPExchange.Response>
-    /// Copies as fast as the memory, although this module is not optimized.
+    /// `ByteWriter` appends at memcpy speed even though this module is compiled without optimization.
     private var received = ByteWriter()
 
     init(_ promise: EventLoopPromise<HTTPExchange.Response>) { self.promise = promise }

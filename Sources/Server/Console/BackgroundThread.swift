@@ -7,7 +7,7 @@ package enum BackgroundThread {
         init(_ body: @escaping @Sendable () -> Void) { self.body = body }
     }
 
-    /// Runs `body` on a new thread, which ends with it.
+    /// Runs `body` on a new, detached thread.
     package static func detach(_ body: @escaping @Sendable () -> Void) {
         var thread: pthread_t = 0
         let work = Unmanaged.passRetained(Work(body))

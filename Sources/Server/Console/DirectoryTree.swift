@@ -12,11 +12,11 @@ package enum DirectoryTree {
                 switch code {
                 case ENOTDIR, EEXIST: "\(place) is a file: name another directory"
                 case EROFS:
-                    "\(place) is on a file system that is read-only here: mount it writable, or name another one"
+                    "\(place) is on a read-only file system: mount it writable, or use another directory"
                 case EACCES, EPERM:
-                    "the user of this process (\(getuid())) may not write to \(place): let it, or name another one"
+                    "the user of this process (\(getuid())) may not write to \(place): grant access, or use another one"
                 case ENOENT where !DirectoryTree.hasWorkingDirectory:
-                    "the working directory is not there any more: start in one that is, or name a path from / on"
+                    "the working directory no longer exists: change to another one, or use an absolute path"
                 default: "\(place): \(String(cString: strerror(code)))"
                 }
             description = "the directory \(path) cannot be used: \(advice)"

@@ -14,7 +14,7 @@ package enum JSONPayload {
         return quoted
     }
 
-    /// Returns a text as a JSON string.
+    /// Returns `text` as a JSON string literal.
     package static func quote(_ text: String) -> String {
         var quoted: [UInt8] = []
         JSONWriter.append(text: Array(text.utf8)[...], to: &quoted)

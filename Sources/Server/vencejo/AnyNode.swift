@@ -22,7 +22,7 @@ enum AnyNode {
             }
         }
         if cluster.doors.isEmpty { failures = await cluster.survey().map { "\($0.node.id): \($0.reason)" } }
-        Output.error("vencejo: no node can do it: \(failures.joined(separator: "; "))")
+        Output.error("vencejo: the request failed on every node: \(failures.joined(separator: "; "))")
         if cluster.doors.isEmpty, let advice = ClusterAdmin.advice(cluster.configuration, failures) {
             Output.error(advice)
         }
@@ -33,7 +33,7 @@ enum AnyNode {
         try await send("POST", path, options)
     }
 
-    /// Returns the text as the value of a parameter in an address.
+    /// Percent-encodes a string for use as a URL query parameter.
     static func escaped(_ text: String) -> String {
         text.utf8.map { byte in
             let character = Character(UnicodeScalar(byte))

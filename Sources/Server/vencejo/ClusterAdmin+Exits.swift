@@ -22,7 +22,7 @@ extension ClusterAdmin {
             let reason = AdminRefusal(json: response.body)?.error ?? "\(response.status) \(response.text)"
             Output.error("vencejo: \(name): \(reason)")
         } catch {
-            Output.error("vencejo: \(name) is not reached: \(AdminClient.explain(error))")
+            Output.error("vencejo: \(name) is unreachable: \(AdminClient.explain(error))")
         }
         throw ExitCode.failure
     }

@@ -21,12 +21,12 @@ struct ConfigurationReload: Sendable {
             let outcome = try live.apply(new)
             func list(_ keys: [String]) -> String { keys.isEmpty ? "nothing" : keys.joined(separator: ", ") }
             logger.notice(
-                "the configuration and the certificates that it names were read again",
+                "the configuration and its certificates were reloaded",
                 metadata: ["changed": "\(list(outcome.taken))", "at.next.start": "\(list(outcome.waiting))"]
             )
         } catch {
             let reason = "\(error)".replacing("\n", with: "; ")
-            logger.error("the configuration stays as it was: the new one is refused", metadata: ["reason": "\(reason)"])
+            logger.error("the new configuration was rejected, keeping the old one", metadata: ["reason": "\(reason)"])
         }
     }
 }
@@ -42,7 +42,7 @@ enum LogThreshold {
     static var current: Logger.Level { Logger.Level.allCases[level.load(ordering: .relaxed)] }
 }
 
-/// Logs to standard error, from the level of `LogThreshold` on.
+/// Logs messages at or above `LogThreshold` to standard error.
 struct ThresholdLogHandler: LogHandler {
     private var output: any LogHandler
 

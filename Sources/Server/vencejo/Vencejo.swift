@@ -6,10 +6,10 @@ import Node
 struct Vencejo: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "vencejo",
-        abstract: "A clustered message broker for WebSocket fleets: no Redis beside it.",
+        abstract: "A clustered message broker for WebSocket fleets that needs no Redis.",
         discussion: """
-            Begin with `vencejo cluster`: it runs every node of cluster.toml on this machine. Exit codes: 0 done, \
-            1 failed, 64 wrong arguments, 78 wrong configuration.
+            Start with `vencejo cluster`: it runs every node of cluster.toml on this machine. Exit codes: 0 done, \
+            1 failed, 64 invalid arguments, 78 invalid configuration.
             """,
         version: NodeReport.version,
         subcommands: [

@@ -91,7 +91,7 @@ final class BackupDirectory {
         }
         let chain = catalog.chain(endingWith: last)
         guard chain[0].header.since == nil else { return restart("the backup before \(chain[0].name) is missing") }
-        // It may have been the chain's end, which a new increment would then fork.
+        // A newer, unreadable file may be the real end of the chain, which a new increment would then fork.
         let prefix = last.header.cut.cluster + "-"
         for name in unreadable where name > last.name && name.hasPrefix(prefix) {
             if name.dropFirst(prefix.count).first?.isNumber == true { return restart("\(name) cannot be read") }
@@ -107,7 +107,7 @@ final class BackupDirectory {
         return verify(last)
     }
 
-    /// Reads the backup that `--since` names, and those before it that lie beside it. Nil if one of these is damaged.
+    /// Verifies the backup that `--since` names, and its predecessors in the same directory. Nil if one of those is damaged.
     static func backup(at file: String, _ keys: BackupKeys) throws -> VerifiedBackup? {
         let backup = try keys.read(file, "check")
         let folder = file.lastIndex(of: "/").map { String(file[..<$0]) } ?? "."
@@ -121,7 +121,7 @@ final class BackupDirectory {
         }
         if chain[0].header.since != nil {
             Output.error(
-                "vencejo: warning: a restore will need the backup before \(chain[0].name), which is not beside it"
+                "vencejo: warning: a restore will need the backup before \(chain[0].name), which is not in its directory"
             )
         }
         return backup
@@ -150,7 +150,7 @@ final class BackupDirectory {
         for row in retention.expired(in: catalog, latest: latest, isIntact: { verify($0) != nil }) {
             let file = "\(path)/\(row.name)"
             guard unlink(file) == 0 else {
-                // The next ones may be its base.
+                // Stop here: the remaining files may be the base of this one.
                 Output.error("vencejo: \(BackupFailure(file, errno))")
                 return false
             }

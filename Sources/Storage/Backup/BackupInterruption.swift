@@ -2,7 +2,7 @@ import Console
 import Glibc
 import Locks
 
-/// Cleans up when a backup or restore is interrupted, and then ends the process.
+/// Cleans up when a backup or restore is interrupted, and then exits the process.
 package final class BackupInterruption: Sendable {
     private let cleanUp = Lock<(@Sendable () async -> Void)?>(nil)
     private let isInterrupted = Lock(false)

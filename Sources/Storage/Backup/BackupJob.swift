@@ -35,7 +35,7 @@ package struct BackupJob {
         (toCommand, keySource, self.version) = (command, keys, version)
     }
 
-    /// Whether a path that does not exist was surely meant as a directory, for example of a volume that is missing.
+    /// Whether a nonexistent path was clearly meant as a directory, for example on a volume that is not mounted.
     static func suggestsDirectory(_ path: String) -> Bool {
         let parts = path.split(separator: "/")
         let isTopLevel = path.hasPrefix("/") && parts.count == 1 && !path.contains(".")
@@ -44,7 +44,7 @@ package struct BackupJob {
 
     /// Returns whether the backup succeeded. With an interval, runs until the process is interrupted.
     package func run(_ configuration: ClusterConfiguration) async throws -> Bool {
-        // On the machine of a node, its clients come first.
+        // Lower this process's priority, in case a node is serving clients on the same machine.
         vencejo_give_way()
         let interruption = BackupInterruption()
         interruption.watch()
@@ -59,7 +59,7 @@ package struct BackupJob {
         }
     }
 
-    /// Makes one backup, and deletes those that are no longer kept. Returns false if anything fails.
+    /// Takes one backup and prunes expired ones. Returns false if anything fails.
     private func make(
         _ configuration: ClusterConfiguration,
         _ interruption: BackupInterruption

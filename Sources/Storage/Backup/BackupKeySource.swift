@@ -24,7 +24,7 @@ package struct BackupKeySource {
         let text: [UInt8]
         if let keyFile {
             do {
-                // Not by `PosixDisk`, which opens files for writing, too: a key is often read-only.
+                // `PosixDisk` opens files for writing too, but key files are often read-only.
                 text = try BackupSource(keyFile).next()
             } catch {
                 throw BackupFailure("the key cannot be read: \(error)")
@@ -36,7 +36,7 @@ package struct BackupKeySource {
         }
         guard let key = BackupKey(text) else {
             throw BackupFailure(
-                "\(keyFile ?? "$" + BackupKeySource.variable) is no key: make one with openssl rand -base64 32"
+                "\(keyFile ?? "$" + BackupKeySource.variable) is not a valid key: run openssl rand -base64 32"
             )
         }
         return key

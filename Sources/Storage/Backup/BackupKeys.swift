@@ -2,7 +2,7 @@ import BackupEngine
 import BackupFormat
 import Console
 
-/// The operator's demands on encryption, and the reading of backups under them.
+/// Reads backups according to the operator's encryption settings.
 package struct BackupKeys: Sendable {
     var key: BackupKey?
     /// Backups that are not encrypted are refused.

@@ -5,10 +5,9 @@ import LogStorage
 
 /// A file in Prometheus's text format that says how the last backup or drill went, for operators to alert on.
 ///
-/// The command writes it, not a node: only the command knows whether the backup has arrived, and a node that cannot be
-/// reached would never hear of the failure.
+/// The command writes the file, not a node: only the command knows whether the backup was stored, and an unreachable node would never learn of the failure.
 package struct BackupMetrics {
-    /// What is run. It is part of the metrics' names.
+    /// The kind of job. It is part of the metric names.
     package enum Job: String {
         case backup, drill
     }
@@ -39,7 +38,7 @@ package struct BackupMetrics {
         write(outcome(hasFailed: false) + lines(success(at: BackupMetrics.now)) + figures.flatMap(lines))
     }
 
-    /// Keeps what the file says of the last success, which may have been another process's.
+    /// Preserves the metrics of the last success, which another process may have written.
     package func noteFailure() {
         let bytes = (try? PosixDisk().contents(of: path, limit: BackupMetrics.largestFile)) ?? []
         let former = String(decoding: bytes, as: UTF8.self).split(separator: "\n").map(String.init).filter { line in
@@ -72,17 +71,17 @@ package struct BackupMetrics {
         ]
     }
 
-    /// Replaces the file as a whole, so that a collector never reads half of it.
+    /// Replaces the file atomically, so that a collector never reads half of it.
     private func write(_ lines: [String]) -> Bool {
         let bytes = Array((lines.joined(separator: "\n") + "\n").utf8)
         let partial = path + ".partial"
-        // The collector is another user.
+        // World-readable, because the collector runs as another user.
         let descriptor = open(partial, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)
         defer { if descriptor >= 0 { close(descriptor) } }
         if descriptor >= 0, Glibc.write(descriptor, bytes, bytes.count) == bytes.count, rename(partial, path) == 0 {
             return true
         }
-        Output.error("vencejo: --metrics-file \(BackupFailure(path, errno)). Name a file that this user may replace")
+        Output.error("vencejo: --metrics-file \(BackupFailure(path, errno)). Use a file that this user can replace")
         unlink(partial)
         return false
     }

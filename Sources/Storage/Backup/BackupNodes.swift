@@ -8,7 +8,7 @@ import Primitives
 
 /// The requests of a backup to the nodes of one cluster. `NodeBackup` answers them.
 package struct BackupNodes: Sendable {
-    /// A node's copy of a file cannot be used.
+    /// A file of one node's replica cannot be used.
     struct BadCopy: Error, CustomStringConvertible {
         var node: String
         /// Nil if the node does not answer, so that none of its files can be used.
@@ -79,7 +79,7 @@ package struct BackupNodes: Sendable {
 
     private func isDirect(_ node: String) -> Bool { cluster.doors.contains { $0.name == node } }
 
-    /// First the nodes whose admin ports are reached from here, and of these first the ones that lead fewest groups.
+    /// Orders the nodes by preference: directly reachable ones first, and among those the ones that lead the fewest groups.
     func preferred(for cut: ClusterCut) -> [String] {
         let leaderships: [String: Int] = cut.leaders.reduce(into: [:]) { $0[$1, default: 0] += 1 }
         func cost(_ name: String) -> (Int, Int, String) { (isDirect(name) ? 0 : 1, leaderships[name] ?? 0, name) }
@@ -89,7 +89,7 @@ package struct BackupNodes: Sendable {
     /// - Parameter isIncrement: includes the log that the node only holds for backups.
     func checkpoint(of node: String, _ id: UInt64, isIncrement: Bool) async -> Result<BackupPlan.Source, BadCopy> {
         do {
-            // A follower learns a little later what is committed.
+            // Give followers time to learn that the cut is committed.
             try await Task.sleep(for: .milliseconds(200))
             for _ in 0..<600 {
                 let response = try await request("open?id=\(id)\(isIncrement ? "&held" : "")", to: node)
@@ -135,7 +135,7 @@ package struct BackupNodes: Sendable {
             for offset in stride(from: 0, to: file.bytes, by: BackupLimits.chunk) {
                 let asked = MonotonicClock.now()
                 let bytes = try await chunk(of: file, at: offset, part, id)
-                // The busier the node is, the longer it gets to serve its clients.
+                // Backpressure: pause for as long as the read took, so that a busy node gets time for its clients.
                 let pause = min(MonotonicClock.now() - asked, BackupNodes.longestPause)
                 try verifier.add(bytes)
                 try body(bytes)

@@ -4,11 +4,11 @@ import Glibc
 
 /// The shell command of `--to-command`, which reads a backup from its standard input.
 struct BackupReceiver: Sendable {
-    /// Tells the command a name for the backup. Without `VENCEJO_`, which a `vencejo` there would take for a setting.
+    /// Passes a suggested file name to the command. It has no `VENCEJO_` prefix, because a `vencejo` inside the command would read it as a setting.
     static let nameVariable = "BACKUP_NAME"
     /// `POSIX_SPAWN_SETSID`, which Glibc does not export.
     private static let ownSession: Int32 = 0x80
-    /// How long a command may take to end when there is no backup for it.
+    /// How long the command gets to exit when the backup is aborted.
     private static let timeoutMilliseconds = 5000
 
     /// The command's standard input.
@@ -52,27 +52,26 @@ struct BackupReceiver: Sendable {
         (descriptor, pid) = (ends[1], child)
     }
 
-    /// Ends the command's input, and waits for it. Throws if it fails.
+    /// Closes the command's input and waits for it to exit. Throws if it fails.
     func finish() throws {
         close(descriptor)
         var status: Int32 = 0
         while waitpid(pid, &status, 0) < 0 {
             guard errno == EINTR else { throw BackupFailure("the command", errno) }
         }
-        guard status == 0 else { throw BackupFailure("the command ended with \(Self.describe(status))") }
+        guard status == 0 else { throw BackupFailure("the command failed with \(Self.describe(status))") }
     }
 
-    /// Says why the command has closed its input before the end of the backup. It takes the place of `finish`.
+    /// Explains why the command closed its input before the end of the backup. Call this instead of `finish`.
     func refusal() -> BackupFailure {
         let status = awaitEnd()
         if status == nil { stop() }
         close(descriptor)
-        let how = status.map { "ended with \(Self.describe($0))" } ?? "closed its input"
+        let how = status.map { "stopped with \(Self.describe($0))" } ?? "closed its input"
         return BackupFailure("the command \(how) before it had read the whole backup")
     }
 
-    /// Stops the command while its input is still open. At the end of its input, an upload would store half a backup
-    /// as if it were whole.
+    /// Stops the command while its input is still open. If it saw end-of-file, an upload would store half a backup as if it were complete.
     func stop() {
         kill(-pid, SIGTERM)
         guard awaitEnd() == nil else { return }
@@ -80,7 +79,7 @@ struct BackupReceiver: Sendable {
         _ = awaitEnd()
     }
 
-    /// Returns the status of the shell, or nil if it goes on.
+    /// Returns the shell's wait status, or nil if it is still running after the timeout.
     private func awaitEnd() -> Int32? {
         for _ in 0..<(BackupReceiver.timeoutMilliseconds / 10) {
             var status: Int32 = 0

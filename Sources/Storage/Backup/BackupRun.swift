@@ -5,10 +5,9 @@ import EventLoops
 import Primitives
 import SystemOpenSSL
 
-/// Makes one backup of a running cluster: asks for the cut, for checkpoints that reach up to it, and writes the files.
+/// Takes one backup of a running cluster: requests a cut, then checkpoints that include it, and writes their files.
 ///
-/// Files are verified while they are written. If one is damaged, the backup begins again, and this time finds an intact
-/// copy of every group before it writes anything.
+/// Files are verified while they are written. If one is damaged, the backup restarts, and this time finds an intact replica of every group before it writes anything.
 struct BackupRun {
     struct Outcome {
         var header: BackupHeader
@@ -25,12 +24,12 @@ struct BackupRun {
     private var last: VerifiedBackup?
     private let isStream: Bool
     private var damaged: Set<BackupPlan.Copy> = []
-    /// Why nodes and copies were passed over.
+    /// Why nodes and replicas were skipped.
     private var faults: [String] = []
 
     /// - Parameters:
     ///   - last: the backup that this one should continue.
-    ///   - isStream: the target cannot begin again, so all files are verified before it gets its first byte.
+    ///   - isStream: the target cannot be rewound, so all files are verified before it gets its first byte.
     init(
         _ nodes: BackupNodes,
         _ interruption: BackupInterruption,
@@ -55,7 +54,7 @@ struct BackupRun {
             interruption.note { [nodes] in await nodes.close(id) }
             do {
                 let plan = try await plan(cut, id)
-                // A snapshot may have been saved behind the cut, and the log before it be gone. Another cut helps.
+                // A replica may have saved a snapshot after the cut and dropped the log before it. A new cut fixes that.
                 missing = plan.missing
                 if missing.isEmpty {
                     await nodes.close(id, except: Set(plan.parts.map(\.node)))
@@ -97,12 +96,12 @@ struct BackupRun {
         if let file = bad.file { damaged.insert(BackupPlan.Copy(node: bad.node, group: file.group, file: file.name)) }
         guard !faults.contains(bad.description) else { return }
         faults.append(bad.description)
-        Output.error("vencejo: warning: \(bad). Looking for another copy")
+        Output.error("vencejo: warning: \(bad). Trying another replica")
     }
 
     // MARK: Planning
 
-    /// Asks for checkpoints until all groups are covered, and no more nodes than that takes.
+    /// Requests checkpoints until all groups are covered, from as few nodes as possible.
     private mutating func plan(_ cut: ClusterCut, _ id: UInt64) async throws -> BackupPlan {
         var waiting = nodes.preferred(for: cut)[...]
         var sources: [BackupPlan.Source] = []
@@ -149,8 +148,7 @@ struct BackupRun {
         return sources
     }
 
-    /// Whether the control group's log has the very entry with which `last` ended. The cluster id does not prove that:
-    /// a copy of the data directories has it too, and backups of version 0.3.0 have none.
+    /// Whether the control group's log contains the exact entry at which `last` ended. The cluster id does not prove that: cloned data directories share it, and backups of version 0.3.0 have none.
     private func sharesHistory(
         with last: VerifiedBackup,
         _ sources: [BackupPlan.Source],

@@ -14,7 +14,7 @@ package struct BackupFailure: Error, CustomStringConvertible {
     }
 }
 
-/// Where a backup goes. What is not finished is no backup: a file gets its name at the end.
+/// The destination of a backup. A file gets its final name only when it is complete.
 final class BackupTarget {
     private enum Kind {
         case file(PartialFile)
@@ -28,7 +28,7 @@ final class BackupTarget {
     private let descriptor: Int32
     private var isOpen = true
     private var sealer: BackupSealer?
-    /// Removes the part of the backup that is being written, or stops the command that has it.
+    /// Deletes the partial file, or stops the command that is receiving the backup.
     private static let undo = Lock<(@Sendable () -> Void)?>(nil)
 
     /// A file that must not exist.
@@ -38,12 +38,12 @@ final class BackupTarget {
         BackupTarget.undo.withLock { $0 = { file.remove() } }
     }
 
-    /// Leaves nothing of an unfinished backup that could be taken for one.
+    /// Discards an unfinished backup, so that it cannot be mistaken for a complete one.
     static func abandon() { undo.withLock { $0.take() }?() }
 
-    /// The standard input of a shell command, which is told `name`.
+    /// The standard input of a shell command, which receives `name` in its environment.
     init(command: String, name: String) throws {
-        // A command that ends early is an error of the write, not the end of this process.
+        // If the command exits early, the write must fail instead of killing this process.
         signal(SIGPIPE, SIG_IGN)
         let receiver = try BackupReceiver(command, name: name)
         (kind, self.name, descriptor) = (.command(receiver), "\(name), to the command", receiver.descriptor)
@@ -55,7 +55,7 @@ final class BackupTarget {
         (kind, name, descriptor) = (.output, "standard output", STDOUT_FILENO)
     }
 
-    /// Encrypts what is written from here on. Nil: leaves it as it is.
+    /// Encrypts all further writes. Nil disables encryption.
     func seal(with key: BackupKey?) throws { sealer = try key.map { try BackupSealer($0) } }
 
     func write(_ bytes: [UInt8]) throws { try put(try sealer?.add(bytes) ?? bytes) }
@@ -87,7 +87,7 @@ final class BackupTarget {
             // Standard output may be a file. Pipes, sockets and devices cannot be synced.
             guard fsync(descriptor) == 0 || errno == EINVAL || errno == EROFS else { throw BackupFailure(name, errno) }
         case .command(let receiver):
-            // The command has everything, so an interruption lets it go on.
+            // The command has received the whole backup, so let it finish even if this process is interrupted.
             isOpen = false
             BackupTarget.undo.withLock { $0 = nil }
             try receiver.finish()
@@ -127,7 +127,7 @@ final class BackupSource {
 
     deinit { if descriptor != STDIN_FILENO { close(descriptor) } }
 
-    /// Returns nothing at the end.
+    /// Returns an empty array at end-of-file.
     func next() throws -> [UInt8] {
         while true {
             let count = read(descriptor, &chunk, chunk.count)
@@ -139,7 +139,7 @@ final class BackupSource {
     }
 }
 
-/// Shows how far a backup is, on standard error if that is a terminal.
+/// Shows the progress of a backup on standard error, if that is a terminal.
 final class BackupProgress {
     private let isShown = isatty(STDERR_FILENO) == 1
     private let what: String

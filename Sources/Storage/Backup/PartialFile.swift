@@ -1,7 +1,6 @@
 import Glibc
 
-/// A new file that gets its name only when it is complete and durable. Its writer holds a lock on it, which tells it
-/// from one that a killed process has left behind.
+/// A new file that gets its name only when it is complete and durable. The writer holds a lock on it, which distinguishes it from a file that a killed process left behind.
 struct PartialFile: Sendable {
     static let suffix = ".partial"
 
@@ -40,7 +39,7 @@ struct PartialFile: Sendable {
         }
         let folder = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
         let parent = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        // A directory that may only be written to cannot be opened.
+        // A write-only directory cannot be opened, so sync everything instead.
         if parent < 0, errno == EACCES { return sync() }
         defer { if parent >= 0 { close(parent) } }
         // EINVAL: the file system does not sync directories, like some network file systems.

@@ -2,14 +2,14 @@ import BackupFormat
 import Primitives
 import SystemOpenSSL
 
-/// What is known of a backup that was read to its end without damage.
+/// The result of reading a whole backup without finding damage.
 package struct VerifiedBackup: Sendable {
     package var header: BackupHeader
     package var files: Int
     package var bytes: Int
     /// The control group's entry at the cut. Only a cluster with the same history has it, too.
     package var mark: Entry?
-    /// No earlier moment can be restored. 0 for an increment that has the whole log since its predecessor.
+    /// The earliest point in time that can be restored. 0 for an incremental backup that has the whole log since its predecessor.
     package var earliest: Timestamp
 }
 
@@ -61,7 +61,7 @@ package final class BackupVerifier {
     package func end() throws(BackupDamage) -> VerifiedBackup {
         try reader.end()
         guard let header else { throw .notABackup }
-        guard cuts == header.cut.groups else { throw .wrongFile("its groups", "they are not those of its header") }
+        guard cuts == header.cut.groups else { throw .wrongFile("its groups", "they do not match its header") }
         let start = header.since == nil ? firstTimes.min() ?? header.cut.time : 0
         let earliest = snapshotTimes.max() ?? start
         return VerifiedBackup(

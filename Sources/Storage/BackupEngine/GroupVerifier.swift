@@ -3,7 +3,7 @@ import Broker
 import LogFormat
 import Primitives
 
-/// Verifies every block of the files that a backup takes of one group, and notes what they say about time.
+/// Verifies every block of one group's files in a backup, and records the time range that they cover.
 package struct GroupVerifier {
     private let content: GroupContent
     /// Nil for the control group, whose entries have no time.
@@ -11,7 +11,7 @@ package struct GroupVerifier {
     private var current: (file: LogFile, scan: LogFileScan)?
     /// The entry at the cut, once it was read.
     package private(set) var lastEntry: Entry?
-    /// No moment before a partition's snapshot can be restored.
+    /// The time of the partition's snapshot. No earlier point in time can be restored.
     private(set) var snapshotTime: Timestamp?
     /// The time of the partition's first entry that has one.
     private(set) var firstTime: Timestamp?
@@ -43,7 +43,7 @@ package struct GroupVerifier {
         guard let (file, scan) = current.take() else { return }
         do { try scan.end() } catch { throw damage(file, at: scan.offset, error) }
         guard lastEntry.map({ $0.term == content.cut.term }) ?? true else {
-            throw .wrongFile("\(file.name) of \(content.cut.group)", "it has another entry at the backup's cut")
+            throw .wrongFile("\(file.name) of \(content.cut.group)", "it has a different entry at the backup's cut")
         }
     }
 
@@ -54,7 +54,7 @@ package struct GroupVerifier {
     private mutating func note(_ part: LogFileScan.Part, of file: LogFile) {
         switch part {
         case .entries(let entries):
-            // Later segments replace the entries behind `last`.
+            // Entries after `last` were overwritten by later segments.
             for entry in entries where entry.index <= file.last {
                 if entry.index == content.cut.index { lastEntry = entry }
                 guard hasRooms != nil, firstTime == nil, entry.kind == .command else { continue }
@@ -66,8 +66,7 @@ package struct GroupVerifier {
         }
     }
 
-    /// Reads the time from the beginning of a partition's state. It follows the format, for rooms the number of the
-    /// partition, and the last entry.
+    /// Reads the timestamp from the header of a partition's snapshot. It comes after the format version, the partition number (rooms only) and the index of the last entry.
     package static func time(ofSnapshot state: [UInt8], hasRooms: Bool) -> Timestamp {
         state.dropFirst().withUnsafeBytes { raw in
             var reader = ByteReader(raw)

@@ -6,7 +6,7 @@ import LogStorage
 import Logging
 import Primitives
 
-/// The shell of `LogHold`: replicas drop their logs through it. Can be called from any thread.
+/// The I/O shell of `LogHold`. Replicas truncate their logs through it, so that it can keep what the next incremental backup needs. Thread-safe.
 package final class HeldLog: Sendable {
     private static let file = "backup-hold"
 
@@ -14,12 +14,12 @@ package final class HeldLog: Sendable {
     private let hold: RankedLock<LogHold>
     private let nextReview = RankedLock(.registry, Instant.zero)
     private let budget: Int
-    /// Held log never takes the disk's free space below this.
+    /// Holding log entries never takes the disk's free space below this many bytes.
     private let reserve: Int
     private let writer: LogWriter
     private let logger: Logger
 
-    /// Without a readable file, the log is held from the next backup on.
+    /// Loads the position of the last backup. If the file is unreadable, nothing is held until the next backup.
     package static func load(from store: LogStore<PosixDisk>, _ configuration: ClusterConfiguration) -> LogHold {
         let lifetime = configuration.log.backupHoldSize == 0 ? 0 : configuration.log.backupHoldTime.milliseconds
         return (try? LogHold(lifetime: lifetime, decoding: store.readMeta(file) ?? [])) ?? LogHold(lifetime: lifetime)
@@ -73,7 +73,7 @@ package final class HeldLog: Sendable {
         }
         guard !released.isEmpty else { return }
         logger.warning(
-            "there is no space to hold the log for the next incremental backup, which will take these partitions whole",
+            "no space to hold the log for the next incremental backup, which will copy these partitions in full",
             metadata: [
                 "partitions": "\(released.map(\.group))",
                 "advice": "back up more often, raise log.backup_hold_size, or free disk space",

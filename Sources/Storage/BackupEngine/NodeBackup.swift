@@ -16,7 +16,7 @@ import Primitives
 /// |---|---|
 /// | `POST /backup/cut` | `ClusterCut`. This node asks all others for `hold`, then for `mark`, then for `release`. |
 /// | `POST /backup/open?id=[&held]` | `Checkpoint`, or 503 while it is being made. `held`: for an increment. |
-/// | `GET /backup/read?id=&group=&incarnation=&file=&offset=` | up to 1 MiB of the file |
+/// | `GET /backup/read?id=&group=&incarnation=&file=&offset=` | up to `BackupLimits.chunk` bytes of the file |
 /// | `POST /backup/close?id=[&stored=]` | nothing. `stored` names the `LogHold.Kind` of a backup that is complete. |
 /// | `POST /backup/inventory?horizon=` | `StateInventory`, only on the node of a drill |
 package final class NodeBackup: Sendable {
@@ -31,7 +31,7 @@ package final class NodeBackup: Sendable {
     private static let timeout = Interval.seconds(120)
     /// How long to wait for another node during a cut.
     private static let stepTime = Interval.milliseconds(200)
-    /// The first feature level whose programs know these requests, and the control group's `mark`.
+    /// The first feature level that supports these requests and the control group's barrier entry.
     private static let featureLevel: UInt16 = FeatureLevel.backup
 
     private let node: any BackupHost
@@ -44,7 +44,7 @@ package final class NodeBackup: Sendable {
 
     package init(_ node: any BackupHost) {
         self.node = node
-        // What an earlier process has left.
+        // Remove the checkpoints that an earlier process left behind.
         let left = (try? PosixDisk().list(folder)) ?? []
         guard !left.isEmpty else { return }
         let folder = folder
@@ -59,7 +59,7 @@ package final class NodeBackup: Sendable {
         if operation == "inventory", node.showsBackup {
             return .success(await inventory(horizon: parameters["horizon"].flatMap { Timestamp($0) } ?? 0).encoded())
         }
-        guard let id = parameters["id"].flatMap({ UInt64($0) }) else { return refuse(400, "which backup? id=…") }
+        guard let id = parameters["id"].flatMap({ UInt64($0) }) else { return refuse(400, "the id parameter is missing") }
         switch operation {
         case "hold":
             let commits = await onShards { $0.hold(for: id) ? $0.commits : nil }
@@ -95,7 +95,7 @@ package final class NodeBackup: Sendable {
 
     // MARK: The cut
 
-    /// Asks every shard's broker, at the same time.
+    /// Runs `body` on the brokers of all shards concurrently.
     private func onShards<T: Sendable>(_ body: @escaping @Sendable (Broker) -> T) async -> [T] {
         await withTaskGroup(of: T.self) { [node] group in
             for shard in node.shards {
@@ -112,9 +112,9 @@ package final class NodeBackup: Sendable {
     }
 
     private func mark(_ id: UInt64) async -> Result<[UInt8], BackupRefusal> {
-        // Programs below this level cannot read the control group's mark, and would end.
+        // Nodes below this level cannot decode the control group's barrier entry, and would exit.
         let cuts = await onShards { $0.control.featureLevel < NodeBackup.featureLevel ? nil : $0.cut(for: id) }
-        guard cuts.allSatisfy({ $0 != nil }) else { return refuse(409, "the owners have gone on by themselves") }
+        guard cuts.allSatisfy({ $0 != nil }) else { return refuse(409, "the owners have already resumed writing") }
         var writer = ByteWriter()
         writer.write(cuts.flatMap { $0 ?? [] })
         return .success(writer.bytes)
@@ -123,7 +123,7 @@ package final class NodeBackup: Sendable {
     private func cut() async -> Result<[UInt8], BackupRefusal> {
         let level = await onShards { $0.control.featureLevel }.max() ?? 0
         guard level >= NodeBackup.featureLevel else {
-            return refuse(409, "all nodes need a program of version 0.3.0 or newer first (feature level 3)")
+            return refuse(409, "all nodes must run version 0.3.0 or newer (feature level 3)")
         }
         var reason = ""
         for attempt in 0..<10 {
@@ -142,10 +142,10 @@ package final class NodeBackup: Sendable {
         let holding = await ask("hold", id, node.members)
         defer { Task { await ask("release", id, holding.map(\.node)) } }
         let marks = await ask("mark", id, holding.map(\.node))
-        // The control group is not held back, so nobody may have gone on before it was cut.
+        // Owners resume on their own after `longestHold`, and the control group never pauses. The cut is therefore consistent only if every group was cut before any owner resumed.
         let took = MonotonicClock.now() - began
         guard took < Broker.longestHold, marks.count == holding.count else {
-            return refuse(503, "the nodes took \(took.milliseconds) ms to agree on a cut; try when they are less busy")
+            return refuse(503, "the nodes took \(took.milliseconds) ms to agree on a cut; retry when they are less busy")
         }
         var found: [GroupID: (cut: GroupCut, leader: String)] = [:]
         for (name, bytes) in marks {
@@ -153,7 +153,7 @@ package final class NodeBackup: Sendable {
                 var reader = ByteReader(raw)
                 return try? reader.readCuts()
             }
-            // After a change of leaders, the old one may not know yet that it is none.
+            // A deposed leader may not know it yet and report a cut too. The highest term wins.
             for cut in cuts ?? [] where found[cut.group].map({ $0.cut.term < cut.term }) ?? true {
                 found[cut.group] = (cut, name)
             }
@@ -164,7 +164,7 @@ package final class NodeBackup: Sendable {
         let missing = groups.filter { found[$0] == nil }
         guard missing.isEmpty else {
             let names = missing.prefix(10).map(\.description).joined(separator: ", ")
-            return refuse(503, "no owner is in reach for \(names)")
+            return refuse(503, "no owner is reachable for \(names)")
         }
         let rows = groups.compactMap { found[$0] }
         return .success(
@@ -180,7 +180,7 @@ package final class NodeBackup: Sendable {
         )
     }
 
-    /// Returns the answers of the nodes that did what they were asked.
+    /// Sends one step of the cut to all `names`, and returns the replies of those that succeeded.
     @discardableResult
     private func ask(_ operation: String, _ id: UInt64, _ names: [String]) async -> [(node: String, body: [UInt8])] {
         await withTaskGroup(of: (String, [UInt8]?).self) { group in
@@ -216,11 +216,11 @@ package final class NodeBackup: Sendable {
             return known.checkpoint.map { .done($0) } ?? .wait
         }
         switch step {
-        case .full: return refuse(409, "\(NodeBackup.most) backups are under way already")
+        case .full: return refuse(409, "\(NodeBackup.most) backups are already in progress")
         case .begin:
             Task { await make(id, withHeldLog: withHeldLog) }
-            return refuse(503, "the checkpoint is being made")
-        case .wait: return refuse(503, "the checkpoint is being made")
+            return refuse(503, "the checkpoint is being created")
+        case .wait: return refuse(503, "the checkpoint is being created")
         case .done(.success(let checkpoint)): return .success(checkpoint.encoded())
         case .done(.failure(let error)):
             close(id)
@@ -233,7 +233,7 @@ package final class NodeBackup: Sendable {
     }
 
     private func make(_ id: UInt64, withHeldLog: Bool) async {
-        // What is known to be committed here is in the log already.
+        // Read the commit indexes first: those entries are already in the log, so the checkpoint will include them.
         let known = NodeBackup.byGroup(await onShards { $0.commits }.flatMap { $0 })
         let (parent, target) = (folder, "\(folder)/\(id)")
         let made: Result<Checkpoint, StorageError> = await withCheckedContinuation { continuation in
@@ -277,7 +277,7 @@ package final class NodeBackup: Sendable {
         guard let group = parameters["group"].flatMap({ UInt32($0) }),
             let incarnation = parameters["incarnation"].flatMap({ UInt64($0) }), let file = parameters["file"],
             let offset = parameters["offset"].flatMap({ Int($0) }), offset >= 0, LogFile.isName(file)
-        else { return refuse(400, "which part? group, incarnation, file and offset") }
+        else { return refuse(400, "the parameters group, incarnation, file and offset are required") }
         let isOpen = held.withLock { held in
             held[id]?.lastUse = MonotonicClock.now()
             return held[id]?.checkpoint != nil

@@ -18,11 +18,9 @@ package struct RestoreRefusal: Error, CustomStringConvertible {
     package init(_ description: String) { self.description = description }
 }
 
-/// Makes the data directory of a new cluster's first node from a backup, and from those that continue it.
+/// Builds the data directory of a new cluster's first node from a full backup and its incremental backups.
 ///
-/// The files are first written to `restoring/` in the data directory. While that is there, no node starts. They are
-/// then adopted by a new log (`LogStore.adopt`), in which each group goes on behind the backup's cut
-/// (`RestoredCluster`).
+/// The files are first written to `restoring/` in the data directory; no node starts while that exists. A new log then adopts them (`LogStore.adopt`), and each group continues after the backup's cut (`RestoredCluster`).
 package final class NodeRestore {
     /// What was restored.
     package struct Report: Sendable {
@@ -30,23 +28,23 @@ package final class NodeRestore {
         package var backups: Int
         package var groups: Int
         package var bytes: Int
-        /// Everything that was acknowledged before this time is there.
+        /// Everything that was acknowledged before this time was restored.
         package var time: Timestamp
         /// The same for users and revocations, which are always those of the newest backup.
         package var recordsTime: Timestamp
-        /// Of the newest backup.
+        /// The id of the newest backup.
         package var id: UInt64
         /// The identity of the new cluster.
         package var identity: String
         package var stock: Stock
     }
 
-    /// What the logs of a backup amount to.
+    /// The state that results from replaying the logs of a backup.
     package struct Stock: Sendable {
         /// The retained messages of each room.
         package var rooms: [(name: RoomName, head: RoomHead)] = []
         package var keys = 0
-        /// Those of the keys that expire.
+        /// How many of the keys have an expiry.
         package var expiringKeys = 0
         /// A drill may take an hour, and keys expire meanwhile.
         package var inventory = StateInventory(horizon: WallClock.now() + 3_600_000)
@@ -66,7 +64,7 @@ package final class NodeRestore {
     private let disk = PosixDisk()
     private let target: any RestoreDirectory
     private var headers: [BackupHeader] = []
-    /// What restores each group: one part that has it whole, and those that continue it.
+    /// For each group: one full part, followed by its increments.
     private var parts: [GroupID: [Part]] = [:]
     /// Partitions that need no later backup, and the last entry of each group once the log is made.
     private var settled: Set<GroupID> = []
@@ -111,7 +109,7 @@ package final class NodeRestore {
         case .group(let content):
             try endFile()
             group = nil
-            // A later snapshot must not replace the log that has the moment.
+            // An earlier backup already covers `until`. A later snapshot must not replace its log.
             if let until, content.after == nil, content.cut.group != .control,
                 headers.dropLast().last.map({ until <= $0.cut.time }) == true
             {
@@ -138,7 +136,7 @@ package final class NodeRestore {
         case .data(let bytes):
             guard let (file, offset) = file else { return }
             try disk.writeAll(file, bytes, at: offset)
-            // The disk works while the next piece is read.
+            // Start writeback early, so that it overlaps with reading the next pieces.
             if offset % (8 << 20) == 0 { disk.startWriting(file) }
             self.file?.offset += bytes.count
             self.bytes += bytes.count
@@ -158,7 +156,7 @@ package final class NodeRestore {
             }
             guard header.continues(last) else {
                 throw RestoreRefusal(
-                    "this backup does not continue the one before it: name them in their order"
+                    "this backup does not continue the one before it: list them in order"
                 )
             }
         } else {
@@ -176,7 +174,7 @@ package final class NodeRestore {
         }
         guard cut.featureLevel <= FeatureLevel.newest else {
             throw RestoreRefusal(
-                "the backup is of version \(header.program): use that program, or a newer one"
+                "the backup was taken by version \(header.program): use that version or a newer one"
             )
         }
         headers.append(header)
@@ -193,7 +191,7 @@ package final class NodeRestore {
 
     // MARK: Making the log
 
-    /// Makes the data directory, in which the node can then be started.
+    /// Completes the data directory, so that the node can start.
     package func finish() throws -> Report {
         guard let last = headers.last else { throw RestoreRefusal("there is no backup") }
         for cut in last.cut.groups where !settled.contains(cut.group) && parts[cut.group]?.last?.content.cut != cut {
@@ -274,7 +272,7 @@ package final class NodeRestore {
         return try target.found(cluster, in: store, after: controlEnd)
     }
 
-    // MARK: What there is
+    // MARK: Contents
 
     /// Applies all logs, to see what is in them. The node will do so again when it starts.
     private func stock(of logs: RestoredLogs, in store: LogStore<PosixDisk>) throws -> Stock {
@@ -298,7 +296,7 @@ package final class NodeRestore {
         return stock
     }
 
-    /// Shows the rooms as they were at the restored moment. Call this after `finish`, and before a node is started.
+    /// Visits the rooms as of the restored point in time. Call this after `finish`, and before a node is started.
     package func forEachPartitionOfRooms(_ body: (PartitionState, RestoredLogs) async throws -> Void) async throws {
         guard let cut = headers.last?.cut else { return }
         let store = try target.openLog()

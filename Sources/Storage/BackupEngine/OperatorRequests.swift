@@ -1,7 +1,6 @@
 import Hubs
 
-/// Requests that a node makes to a shard's hub for an operator, outside the rights and rate limits of clients. Confined
-/// to the shard's loop.
+/// Requests that a node makes to a shard's hub on behalf of an operator, bypassing the permissions and rate limits of clients. Confined to the shard's loop.
 package final class OperatorRequests {
     private struct Batch {
         var answers: [EdgeDirective?]

@@ -5,8 +5,7 @@ import Hubs
 import Primitives
 import Rooms
 
-/// Answers `POST /backup/rooms`, through which `vencejo restore` reads and writes rooms. After status 503, the call may
-/// be repeated; 409 means that the room will not take it.
+/// Handles `POST /backup/rooms`, through which `vencejo restore` reads and writes rooms. Status 503 means that the call can be retried, 409 that the room rejects it permanently.
 package struct RestoreCalls: Sendable {
     private typealias Outcome = Result<[UInt8], BackupRefusal>
 
@@ -15,7 +14,7 @@ package struct RestoreCalls: Sendable {
     package func answer(_ body: [UInt8]) async -> Result<[UInt8], BackupRefusal> {
         let call: RestoreCall
         do { call = try RestoreCall(decoding: body) } catch {
-            return RestoreCalls.refuse(400, "this is no call of vencejo restore: \(error)")
+            return RestoreCalls.refuse(400, "invalid restore request: \(error)")
         }
         return await withCheckedContinuation { continuation in
             node.run(onShard: 0) { RestoreCalls.ask(call, $0, $1) { continuation.resume(returning: $0) } }
@@ -34,7 +33,7 @@ package struct RestoreCalls: Sendable {
     ) {
         let hub = broker.hub
         guard hub.acceptsOperations else { return done(refusal(.operationsUnsupported)) }
-        // Members with older programs could not read who has written something.
+        // Members that run an older version cannot decode a message's author.
         let keepsAuthors = broker.featureLevel >= FeatureLevel.messageIdentity
         func send(_ count: Int, _ request: (RequestToken) -> Void) {
             requests.ask(hub, count: count, request) { answers in
@@ -90,7 +89,7 @@ package struct RestoreCalls: Sendable {
     private static func refusal(_ error: RequestError) -> Outcome {
         switch error {
         case .notStored: refuse(409, "its namespace stores no messages: give it another class")
-        case .messageTooLarge(let limit): refuse(409, "a message has more than the \(limit) bytes that the node takes")
+        case .messageTooLarge(let limit): refuse(409, "a message exceeds the node's limit of \(limit) bytes")
         case .operationsUnsupported:
             refuse(503, "the cluster is below feature level 3, or its rooms are still in Redis")
         case .noQuorum: refuse(503, "a partition has no majority: see vencejo status")

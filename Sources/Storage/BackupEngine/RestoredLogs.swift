@@ -80,7 +80,7 @@ package struct RestoredLogs: Sendable {
         }
     }
 
-    /// Returns the last entry of a partition that was written until then, and whether there is any.
+    /// Returns a partition's last entry written at or before `until`, and whether it has any data that old.
     func lastEntry(of partition: PartitionID, upTo end: LogIndex, until: Timestamp) throws -> (
         index: LogIndex, isOlder: Bool
     ) {
@@ -90,7 +90,7 @@ package struct RestoredLogs: Sendable {
         guard time <= until else {
             throw RestoreRefusal(
                 "\(group) can only be restored from \(UTCText.of(time + 999)) on: `vencejo backup check DIR` lists the "
-                    + "moments that your backups have"
+                    + "points in time that your backups cover"
             )
         }
         var (last, isOlder) = (snapshot?.descriptor.index ?? 0, snapshot != nil)

@@ -6,8 +6,7 @@ import SystemOpenSSL
 ///     magic "VNCJSEAL" | version u8 = 1 | salt (16 bytes)
 ///     chunk: length u32, of which the highest bit marks the last chunk | nonce, ciphertext, tag
 ///
-/// Each backup has a key of its own, from the operator's key and the salt (HKDF). The number of a chunk, and whether it
-/// is the last, are authenticated with it, so that chunks cannot be left out, exchanged or cut off.
+/// Each backup has its own key, derived from the operator's key and the salt (HKDF). A chunk's number and last-chunk flag are authenticated with it, so chunks cannot be dropped or reordered, nor the stream truncated.
 enum SealedBackup {
     static let magic = Array("VNCJSEAL".utf8)
     static let version: UInt8 = 1
@@ -91,7 +90,7 @@ package struct BackupSealer {
     }
 }
 
-/// Decrypts a backup as it is read. Passes on one that is not encrypted.
+/// Decrypts a backup as it is read. An unencrypted backup passes through unchanged.
 package struct BackupOpener {
     package enum Failure: Error, CustomStringConvertible {
         case needsKey
@@ -103,12 +102,12 @@ package struct BackupOpener {
 
         package var description: String {
             switch self {
-            case .needsKey: "it is encrypted: name its key with --key-file or VENCEJO_BACKUP_KEY"
+            case .needsKey: "it is encrypted: provide its key with --key-file or VENCEJO_BACKUP_KEY"
             case .notEncrypted: "it is not encrypted, and --require-encryption refuses it"
-            case .laterVersion: "a later version encrypted it: use a newer program"
+            case .laterVersion: "a later version encrypted it: use a newer version"
             case .notAuthentic(let offset): "damaged at byte \(offset), or encrypted with another key"
-            case .truncated(let offset): "it ends at byte \(offset), too early"
-            case .trailing(let offset): "there is something behind its end, at byte \(offset)"
+            case .truncated(let offset): "truncated at byte \(offset)"
+            case .trailing(let offset): "unexpected data after its end, at byte \(offset)"
             }
         }
     }

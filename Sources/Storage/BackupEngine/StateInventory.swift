@@ -4,9 +4,9 @@ import PeerProtocol
 import Primitives
 import Rooms
 
-/// What a backup or a restored node has of each kind of state.
+/// A count and a checksum for each kind of state in a backup or a restored node.
 package struct StateInventory: Sendable {
-    /// Keys that expire until then are left out, so that an inventory that is taken later is equal.
+    /// Keys that expire before this time are excluded, so that an inventory taken later still matches.
     package let horizon: Timestamp
     private var tallies: [StateKind: StateTally] = [:]
 

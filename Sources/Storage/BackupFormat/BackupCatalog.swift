@@ -34,7 +34,7 @@ package struct BackupCatalog: Sendable {
     /// full one.
     package func chain(endingWith row: Row) -> [Row] {
         var chain = [row]
-        // The bound ends a circle, which only forged files can form.
+        // The bound breaks cycles, which only forged files can form.
         while chain.count <= rows.count, let last = chain.last, let before = last.header.since.flatMap({ byID[$0] }),
             last.header.continues(before.header)
         { chain.append(before) }

@@ -6,7 +6,7 @@ import Primitives
 ///     piece: kind u8 | length u32 | number u32 | crc u32, body
 ///
 ///     header                        the cluster, the cut, and the backup that this one continues
-///     group, file, data, data, …    for each group, its files in pieces of up to 1 MiB
+///     group, file, data, data, …    for each group, its files in pieces of up to 256 KiB
 ///     manifest                      all files with their sizes and SHA-256
 ///
 /// Pieces are numbered from 0. The checksum (CRC32C) covers kind, length, number and body, so that a flipped byte, and
@@ -29,9 +29,9 @@ enum BackupFormat {
 package struct BackupHeader: Equatable, Sendable {
     /// Random.
     package var id: UInt64
-    /// The id of the backup that this one continues. Nil: this one is complete.
+    /// The id of the backup that this one continues. Nil for a full backup.
     package var since: UInt64?
-    /// The version of the program that made it.
+    /// The version of Vencejo that took the backup.
     package var program: String
     package var cut: ClusterCut
     /// Nil in backups of version 0.3.0, as is `sinceTime`.
@@ -56,8 +56,7 @@ package struct BackupHeader: Equatable, Sendable {
         clusterID == cluster && self.site.matches(site)
     }
 
-    /// The version, followed by optional fields as ` name=value`. Version 0.3.0 only ever prints this text, so it can
-    /// restore what a newer program has taken during an upgrade.
+    /// The version, followed by optional fields as ` name=value`. Version 0.3.0 only prints this string, so it can still restore a backup that a newer version took during an upgrade.
     var origin: String {
         get {
             var text = program

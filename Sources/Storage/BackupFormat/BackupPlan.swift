@@ -91,7 +91,7 @@ package struct BackupPlan: Equatable, Sendable {
                     let content = GroupContent(of: copy, upTo: group, since: before[group.group], isIntact),
                     content.isContiguous, content.files.allSatisfy(isIntact)
                 else { continue }
-                // Only the log since the last backup, then no detour, then a follower, then whoever has least to do.
+                // In order of priority: an increment, a direct connection, a follower, the least loaded node.
                 let cost = (
                     content.after == nil ? 1 : 0, source.isDirect ? 0 : 1, source.node == leader ? 1 : 0,
                     load[source.node, default: 0]
@@ -108,7 +108,7 @@ package struct BackupPlan: Equatable, Sendable {
     }
 }
 
-/// What a backup has of one group.
+/// One group's part of a backup.
 package struct GroupContent: Equatable, Sendable {
     package var cut: GroupCut
     /// Part of the headers of the files.
@@ -135,7 +135,7 @@ package struct GroupContent: Equatable, Sendable {
             && zip(segments, segments.dropFirst()).allSatisfy { $0.last == $1.first &- 1 }
     }
 
-    /// Returns nil if the copy does not reach up to the cut, or begins behind it.
+    /// Returns nil if the replica's log ends before the cut, or starts after it.
     init?(of copy: Checkpoint.Group, upTo cut: GroupCut, since last: GroupCut?, _ isIntact: (LogFile) -> Bool) {
         // The entry at the cut was proposed after the backup had begun. Once it is committed, so is everything that was
         // acknowledged before, and a leader that had lost its majority could not have committed it.

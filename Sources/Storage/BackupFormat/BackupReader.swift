@@ -15,15 +15,15 @@ package enum BackupDamage: Error, Equatable, Sendable, CustomStringConvertible {
 
     package var description: String {
         switch self {
-        case .notABackup: "this is not a backup of Vencejo"
+        case .notABackup: "this is not a Vencejo backup"
         case .flipped(let offset, let place): "damaged at byte \(offset): \(place)"
         case .missing(let count, let offset, let place):
             "\(count == 1 ? "a piece is" : "pieces are") missing or out of place at byte \(offset): \(place)"
-        case .truncated(let offset, let place): "it ends at byte \(offset), too early: \(place)"
+        case .truncated(let offset, let place): "truncated at byte \(offset): \(place)"
         case .wrongFile(let file, let reason): "\(file): \(reason)"
         case .malformed(let offset, let place, let reason): "invalid at byte \(offset): \(place): \(reason)"
-        case .laterVersion(let offset): "a later version made it (byte \(offset)): use a newer program"
-        case .trailing(let offset): "there is something behind its end, at byte \(offset)"
+        case .laterVersion(let offset): "a later version made it (byte \(offset)): use a newer version"
+        case .trailing(let offset): "unexpected data after its end, at byte \(offset)"
         }
     }
 }
@@ -60,7 +60,7 @@ package struct BackupReader: Sendable {
         buffer += bytes
     }
 
-    /// Where the reader is, in words for operators.
+    /// The reader's position, for error messages.
     private var place: String {
         if manifestRest != nil { return "in the manifest" }
         guard let group else { return hasHeader ? "after the header" : "in the header" }

@@ -19,7 +19,7 @@ package struct BackupRetention: Equatable, Sendable {
     ///
     /// - Parameters:
     ///   - latest: the backup that was just taken.
-    ///   - isIntact: reads a whole file. It is called only if something can go.
+    ///   - isIntact: reads a whole file. It is called only if there is something to delete.
     package func expired(
         in catalog: BackupCatalog,
         latest: BackupCatalog.Row,
@@ -37,7 +37,7 @@ package struct BackupRetention: Equatable, Sendable {
         let own = catalog.rows(of: cluster, at: latest.header.site)
         let rows = [latest] + own.filter { $0.position < latest.position }.reversed()
         var superfluous = Set(rows.map(\.name))
-        // A backup that cannot be restored stays for the operator to look at, but takes no other's place.
+        // A backup that cannot be restored is kept for inspection, but does not count towards the limits.
         func keep(_ row: BackupCatalog.Row) -> Bool {
             superfluous.remove(row.name)
             let chain = catalog.chain(endingWith: row)

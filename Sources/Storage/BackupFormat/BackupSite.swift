@@ -1,8 +1,8 @@
 import Primitives
 
-/// Where a cluster ran when it was backed up. A copy of its disks has the same cluster id, but other addresses.
+/// Where a cluster ran when it was backed up. A cluster on cloned disks has the same id, but different addresses.
 package struct BackupSite: Equatable, Sendable {
-    /// So many fit into a header that version 0.3.0 can read.
+    /// The most checksums that fit into a header that version 0.3.0 can read.
     private static let limit = 12
 
     /// The smallest checksums of the nodes' addresses. Empty if they are unknown.

@@ -7,7 +7,7 @@ package struct LogHold: Sendable {
     package enum Kind: String, Sendable {
         /// Taken with `--since`. The next one of the series will continue it.
         case series
-        /// Taken without. It may begin a series, but must not break the one that is under way.
+        /// Taken without `--since`. It may start a series, but must not break one in progress.
         case single
     }
 
@@ -27,11 +27,11 @@ package struct LogHold: Sendable {
     private static let pause: Timestamp = 60_000
 
     private let lifetime: Timestamp
-    /// Of the backup under way.
+    /// The pin of the backup in progress.
     private var pending: Pin?
     private var series: Pin?
     private var single: Pin?
-    /// The drops that replicas have asked for, and that are not carried out in full.
+    /// The drops that replicas have requested and that are not yet fully granted.
     private var wanted: [GroupID: LogIndex] = [:]
     private var granted: [GroupID: LogIndex] = [:]
     private var wantedAtCut: [GroupID: LogIndex] = [:]
@@ -39,7 +39,7 @@ package struct LogHold: Sendable {
     /// - Parameter lifetime: for how many milliseconds after a backup its log is held.
     package init(lifetime: Timestamp) { self.lifetime = lifetime }
 
-    /// A backup is about to make its cut, behind these entries.
+    /// A backup is about to make its cut, somewhere after these entries.
     package mutating func beginCut(behind commits: [GroupID: LogIndex], at now: Timestamp) {
         pending = Pin(time: now, indices: commits)
         wantedAtCut = wanted
@@ -78,7 +78,7 @@ package struct LogHold: Sendable {
         wanted.map { ($0.key, min(granted[$0.key] ?? 0, $0.value)..<$0.value) }
     }
 
-    /// Gives up the log of the largest groups until the rest fits into `budget`. The next increment takes them whole.
+    /// Releases the logs of the largest groups until the rest fits into `budget`. The next incremental backup copies those groups in full.
     ///
     /// - Parameter sizes: the bytes of each group's `held` entries.
     package mutating func shrink(to budget: Int, sizes: [GroupID: Int]) -> [Drop] {

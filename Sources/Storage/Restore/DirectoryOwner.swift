@@ -2,8 +2,7 @@ import Backup
 import Glibc
 import LogStorage
 
-/// Hands a data directory that root has prepared to the user of the service: the owner of that directory, or of the
-/// nearest one above it that existed before.
+/// Transfers a data directory that root has prepared to the service user. That user is taken to be the owner of the directory, or of its nearest ancestor that already existed.
 package struct DirectoryOwner {
     private let base: String
     /// The first directory below `base` that is new. Nil if `base` is the data directory.
@@ -33,7 +32,7 @@ package struct DirectoryOwner {
         return "The files belong to user \(owner.st_uid), the owner of \(base)."
     }
 
-    /// Follows no symbolic link, because the user can write here.
+    /// Never follows symbolic links, because the unprivileged user can create them here.
     private func give(_ name: String, in parent: Int32, path: String) throws {
         let directory = openat(parent, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
         if directory >= 0 {

@@ -7,9 +7,9 @@ import RESP
 /// Copies keys from a restored node into the running cluster.
 struct KeyRestore: Sendable {
     private static let databases = 16
-    /// Keys that are read at once. They are few, because their sizes are not known before.
+    /// Keys per read. The batch is small, because their sizes are not known in advance.
     private static let together = 32
-    /// What is written at once. Each write waits for the disks of a majority, however little it has.
+    /// The limits of one write. It is large, because each write waits for a quorum's disks regardless of its size.
     private static let writtenKeys = 1000
     private static let writtenBytes = 1 << 20
 
@@ -17,7 +17,7 @@ struct KeyRestore: Sendable {
     /// The first one that answers is used.
     let targets: [RedisEndpoint]
     let pattern: String
-    /// Keys that are there are overwritten.
+    /// Whether existing keys are overwritten.
     let replaces: Bool
 
     /// Runs on a thread of its own, because connections of this kind block.
@@ -73,7 +73,7 @@ struct KeyRestore: Sendable {
         return outcome
     }
 
-    /// Returns the commands that bring these keys back.
+    /// Returns the RESTORE commands for these keys.
     private func read(_ keys: [[UInt8]], _ from: RedisQuestions) throws(ImportSocketError) -> [[[UInt8]]] {
         func words(_ texts: String...) -> [[UInt8]] { texts.map { Array($0.utf8) } }
         let values = try from.ask(keys.flatMap { [words("DUMP") + [$0], words("PEXPIRETIME") + [$0]] })

@@ -1,7 +1,7 @@
-/// What has become of the items of one kind that a restore has offered to the running cluster.
+/// How many items of one kind a restore has copied into the running cluster, skipped, or failed to copy.
 struct RestoreCounts: Sendable {
     var copied = 0
-    /// Those that the cluster has, too.
+    /// Items that the cluster already had.
     var kept = 0
     private(set) var failures = 0
     /// The first refusal.

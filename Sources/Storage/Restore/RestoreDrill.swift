@@ -17,7 +17,7 @@ struct RestoreDrill {
         var keyReads = Reads()
     }
 
-    /// How long reads took, one after the other.
+    /// The latencies of sequential reads.
     struct Reads: Sendable, CustomStringConvertible {
         var times: [Interval] = []
 

@@ -77,7 +77,7 @@ package struct RestoreJob {
         _ took: Interval,
         _ ownership: String?
     ) {
-        // A relative data_dir is the node's only if the node has this working directory, too.
+        // Print the absolute path: the node may resolve a relative data_dir against another working directory.
         let resolved = realpath(node.dataDirectory, nil)
         defer { free(resolved) }
         let directory = resolved.map { String(cString: $0) } ?? node.dataDirectory
@@ -155,7 +155,7 @@ package struct RestoreJob {
             ]
         )
         let isGood = outcome.differences.isEmpty
-        report.add(isGood ? "The restored node has what the backup has." : nil, ["differences": outcome.differences])
+        report.add(isGood ? "The restored node matches the backup." : nil, ["differences": outcome.differences])
         for difference in outcome.differences { Output.error("vencejo: \(difference)") }
         guard isGood else { throw Incomplete() }
         let figures: [BackupMetrics.Figure] = [
@@ -187,7 +187,7 @@ package struct RestoreJob {
         guard isComplete([.keys: counts]) else { throw Incomplete() }
     }
 
-    /// - Parameter name: how the members of the JSON report begin.
+    /// - Parameter name: the prefix of the fields in the JSON report.
     private func tell(
         _ outcome: RestoreCounts,
         of subject: String,
@@ -197,8 +197,8 @@ package struct RestoreJob {
     ) {
         let took = MonotonicClock.now() - began
         report.add(
-            "\(outcome.copied) \(subject) are back"
-                + (outcome.kept > 0 ? ", \(outcome.kept) are there and were left (--replace overwrites them)" : "")
+            "\(outcome.copied) \(subject) restored"
+                + (outcome.kept > 0 ? ", \(outcome.kept) already exist and were skipped (--replace overwrites them)" : "")
                 + ", in \(took.roundedSeconds) s.",
             [
                 "\(name)_back": outcome.copied, "\(name)_left": outcome.kept, "\(name)_refused": outcome.failures,
@@ -210,7 +210,7 @@ package struct RestoreJob {
     /// Reports what the cluster has refused.
     private func isComplete(_ counts: KeyValuePairs<StateKind, RestoreCounts>) -> Bool {
         for (kind, count) in counts where count.failures > 0 {
-            Output.error("vencejo: \(count.failures) \(kind.title) were not taken: \(count.reason)")
+            Output.error("vencejo: \(count.failures) \(kind.title) were rejected: \(count.reason)")
         }
         return counts.allSatisfy { $0.value.failures == 0 }
     }

@@ -4,12 +4,12 @@ import EventLoops
 import Primitives
 import Rooms
 
-/// Tells what a restore has done: line by line as it happens, or as one JSON object at the end.
+/// Reports what a restore has done: line by line as it happens, or as one JSON object at the end.
 struct RestoreReport {
     private let isJSON: Bool
     private var members: [String] = []
 
-    /// Begins with what the backup has, and what it cannot have.
+    /// Starts the report with the backup's age and contents.
     init(_ restored: NodeRestore.Report, isJSON: Bool) {
         self.isJSON = isJSON
         let (stock, time) = (restored.stock, UTCText.of(restored.time))
@@ -31,7 +31,7 @@ struct RestoreReport {
         for group in stock.incomplete { Output.error("vencejo: warning: the oldest messages of \(group) are missing") }
     }
 
-    /// Adds a line for people, and the same for programs. Values are texts, lists of texts, numbers or booleans.
+    /// Adds a line of text and the equivalent JSON fields. Values are strings, arrays of strings, numbers or booleans.
     mutating func add(_ line: String?, _ values: KeyValuePairs<String, any CustomStringConvertible>) {
         if !isJSON, let line { Output.line(line) }
         for (name, value) in values {
@@ -45,12 +45,12 @@ struct RestoreReport {
         }
     }
 
-    /// Adds the messages that `--rooms` has brought back.
+    /// Adds the messages that `--rooms` has restored.
     mutating func add(_ outcome: RoomRestore.Outcome, took: Interval) {
         let (messages, scheduled) = (outcome.messages, outcome.scheduled)
-        var line = "\(messages.copied) messages are back in \(outcome.rooms) rooms"
-        if messages.kept > 0 { line += ", \(messages.kept) were back already or never gone" }
-        if outcome.expired > 0 { line += ", \(outcome.expired) have outlived their own time to live" }
+        var line = "\(messages.copied) messages restored in \(outcome.rooms) rooms"
+        if messages.kept > 0 { line += ", \(messages.kept) were already present" }
+        if outcome.expired > 0 { line += ", \(outcome.expired) have expired" }
         add(
             "\(line), in \(took.roundedSeconds) s.",
             [
@@ -61,7 +61,7 @@ struct RestoreReport {
         )
         add(
             scheduled.done == 0
-                ? nil : "\(scheduled.copied) scheduled messages are back, \(scheduled.kept) were there.",
+                ? nil : "\(scheduled.copied) scheduled messages restored, \(scheduled.kept) were already present.",
             [
                 "scheduled_back": scheduled.copied, "scheduled_left": scheduled.kept,
                 "scheduled_refused": scheduled.failures,
@@ -76,7 +76,7 @@ struct RestoreReport {
             """
             Missing: what was acknowledged after \(time), and changes of users and revocations\
             \(records == time ? " since then" : " after \(records)").
-            Rooms begin new epochs, which tells clients of it. Named cursors continue where they were at the backup.
+            Rooms start new epochs, so clients notice the gap. Named cursors resume from their backed-up positions.
             """,
             ["missing_after": time, "users_missing_after": records]
         )
@@ -94,6 +94,6 @@ struct RestoreReport {
 }
 
 extension Interval {
-    /// Seconds with one decimal, for people.
+    /// Seconds rounded to one decimal, for display.
     var roundedSeconds: Double { (seconds * 10).rounded() / 10 }
 }

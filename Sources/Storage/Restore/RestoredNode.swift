@@ -9,8 +9,7 @@ import Primitives
 import RESP
 import SystemOpenSSL
 
-/// A node of its own, beside the running cluster, with everything that a backup has. It runs within this process, on
-/// free loopback ports.
+/// A temporary standalone node that serves the contents of a backup. It runs inside this process, on free loopback ports.
 struct RestoredNode: Sendable {
     static let name = "restored"
     private static let timeout = Interval.seconds(600)
@@ -63,7 +62,7 @@ struct RestoredNode: Sendable {
         }
     }
 
-    /// Why the node has ended.
+    /// Why the node has stopped.
     private final class Ending: Sendable {
         private let reason = Lock<String?>(nil)
         var value: String? { reason.withLock { $0 } }
@@ -76,7 +75,7 @@ struct RestoredNode: Sendable {
         let client = AdminClient(host: "127.0.0.1", port: configuration.nodes[0].adminPort)
         let end = MonotonicClock.now() + timeout
         while let reason = await client.unreadiness() {
-            if let reason = ending.value { throw BackupFailure("the restored node has ended: \(reason)") }
+            if let reason = ending.value { throw BackupFailure("the restored node has stopped: \(reason)") }
             guard MonotonicClock.now() < end else {
                 throw BackupFailure("the restored node is not ready: \(reason)")
             }
@@ -84,8 +83,7 @@ struct RestoredNode: Sendable {
         }
     }
 
-    /// The configuration with this node only. It keeps what belongs to the data. Its ports let only this process in:
-    /// they ask for secrets that nobody else knows.
+    /// Derives a single-node configuration that keeps the settings that affect the data. Random secrets restrict its ports to this process.
     static func alone(
         _ configuration: ClusterConfiguration,
         _ directory: String
@@ -99,7 +97,7 @@ struct RestoredNode: Sendable {
         own.nodes = [node]
         (own.auth, own.tls, own.admin, own.mesh) = (.init(), .init(), .init(), .init())
         (own.roles, own.log.minFreeDisk) = ([], 0)
-        // Nobody outside must hear of this node, or get the backup's messages once more.
+        // Backends must not receive events about this node, or the backup's messages a second time.
         (own.webhooks, own.lifecycle.stream) = ([], "")
         let secret = try SecureRandom.bytes(count: 32).map { String($0, radix: 16) }.joined()
         (own.auth.tokenSecret, own.resp.password, own.admin.password) = (Secret(secret), Secret(secret), Secret(secret))

@@ -4,7 +4,7 @@ import EventLoops
 import Primitives
 import Rooms
 
-/// Gives one room of the running cluster what the backup has of it and the room lacks.
+/// Restores one room of the running cluster, by adding what the backup has and the room lacks.
 struct RoomRestore: Sendable {
     struct Outcome: Sendable {
         var rooms = 0
@@ -12,7 +12,7 @@ struct RoomRestore: Sendable {
         /// A keyed room that only nodes or connections write to.
         var leftOut: RoomName?
         var messages = RestoreCounts()
-        /// Messages whose own time to live is over.
+        /// Messages whose own TTL has expired.
         var expired = 0
         var scheduled = RestoreCounts()
         var tableKeys = RestoreCounts()
@@ -28,13 +28,13 @@ struct RoomRestore: Sendable {
         }
     }
 
-    /// What is the same for all rooms.
+    /// The parameters that all rooms share.
     struct Job: Sendable {
         var configuration: ClusterConfiguration
         var target: any RoomTarget
         /// The id of the backup.
         var backup: UInt64
-        /// Keys of tables that are there are overwritten.
+        /// Whether existing rows of keyed rooms are overwritten.
         var replaces: Bool
     }
 
@@ -80,7 +80,7 @@ struct RoomRestore: Sendable {
     private mutating func run() async throws -> Outcome {
         let isKeyed = job.configuration.isKeyed("\(room)")
         guard !isKeyed || job.configuration.restoresTable(of: "\(room)") else { return Outcome(leftOut: room) }
-        // Before the history is read, or a message that is published in between would be in neither.
+        // Read the schedule before the history. In the other order, a message released in between would appear in neither.
         let scheduled = try await missingScheduled()
         for kind in StateKind.allCases {
             switch kind {
@@ -145,7 +145,7 @@ struct RoomRestore: Sendable {
 
     /// Returns the next messages of the backup, and after them the overdue ones. Nil at the end.
     private func savedPage(from offset: inout UInt64, _ overdue: [ScheduledMessage]) throws -> [Publication]? {
-        // Without those that had expired, and were only kept for a webhook.
+        // Skip messages that had expired and were only kept for a webhook.
         let head = state.head(of: room, at: state.now)
         var page = try logs.messages(of: room, in: state, from: max(offset, head.first))
         if page.isEmpty, offset <= head.next {
@@ -156,7 +156,7 @@ struct RoomRestore: Sendable {
         return page
     }
 
-    /// Reads up to where the running room ends now, and returns its first page.
+    /// Reads the live room up to its current end, and returns the first page.
     private func readHistory(into missing: inout MissingMessages) async throws -> RestoreAnswer {
         let first = try await job.target.call(.history(room, after: 0, limit: .max))
         var page = first.publications
@@ -168,8 +168,7 @@ struct RoomRestore: Sendable {
         return first
     }
 
-    /// Publishes as an idempotent producer, so that repeated calls neither duplicate nor reorder anything. Its epoch is
-    /// the end of the room, with which a later run fences an earlier one.
+    /// Publishes as an idempotent producer, so that retries neither duplicate nor reorder messages. The producer's generation is the room's next offset, so a later run fences an earlier one.
     private mutating func publish(_ offsets: Set<UInt64>, _ overdue: [ScheduledMessage], behind top: UInt64)
         async throws
     {
@@ -215,8 +214,7 @@ struct RoomRestore: Sendable {
 
     private mutating func restoreScheduled(_ messages: [ScheduledMessage]) async throws {
         let total = outcome.scheduled.done + messages.count
-        // A room ignores a recent request that is repeated exactly, even if its message was cancelled. So each run asks
-        // for another minimum delay, which ends before the message is due.
+        // A room deduplicates an identical recent request, even if its message was cancelled since. Each run therefore uses a different minimum delay, short enough to end before the message is due.
         let salt = UInt64.random(in: 0 ... .max)
         do {
             try await write(
@@ -280,7 +278,7 @@ struct RoomRestore: Sendable {
 
     // MARK: Writing
 
-    /// Sends items in batches. Throws `RoomRefusal` after a batch of which the room has refused one.
+    /// Sends items in batches. Throws `RoomRefusal` after a batch in which the room rejected an item.
     private mutating func write<Item>(
         _ items: [Item],
         size: (Item) -> Int,

@@ -11,24 +11,24 @@ import VencejoClient
 
 /// The rooms of a running cluster, as a restore reads and writes them.
 protocol RoomTarget: Sendable {
-    /// Throws `RoomRefusal` if only this room is concerned.
+    /// Throws `RoomRefusal` for errors that affect only this room.
     func call(_ call: RestoreCall) async throws -> RestoreAnswer
-    /// What arrives of a message that is sent this way. Nil if it cannot be sent.
+    /// The message as it would arrive through this target. Nil if the target cannot carry it.
     func carried(_ message: MessageBody) -> MessageBody?
 }
 
-/// A room does not take what a restore has for it.
+/// A room rejects the restored data.
 struct RoomRefusal: Error, CustomStringConvertible { let description: String }
 
-/// Reaches rooms through admin ports, which take every name and message unchanged.
+/// Accesses rooms through admin ports, which preserve every name and message exactly.
 struct AdminRooms: RoomTarget {
     private let clients: [AdminClient]
-    /// For so long, a call is repeated that no node can carry out at the moment.
+    /// How long to retry a call that no node can currently serve.
     private var retryTimeout = Interval.seconds(60)
 
     init(_ clients: [AdminClient]) { self.clients = clients }
 
-    /// Throws if no node of the cluster takes such calls from here.
+    /// Throws if no node accepts restore calls from this machine.
     init(_ configuration: ClusterConfiguration) async throws {
         let cluster = await ClusterAdmin.open(configuration)
         var failure: (any Error)?
@@ -67,7 +67,7 @@ struct AdminRooms: RoomTarget {
                 switch response.status {
                 case 503: continue
                 case 409: throw RoomRefusal(description: reason)
-                case 400, 404: throw BackupFailure("its program is too old for this request")
+                case 400, 404: throw BackupFailure("its version is too old for this request")
                 default: throw BackupFailure(reason)
                 }
             }
@@ -77,10 +77,10 @@ struct AdminRooms: RoomTarget {
     }
 }
 
-/// Reaches rooms as a client, where no admin port can be used. It only carries payloads that are JSON or text.
+/// Accesses rooms as a client, when no admin port is available. Supports only JSON and text payloads.
 struct ClientRooms: RoomTarget {
     static let advice = "this needs an admin port, and admin.password"
-    /// For so long, a request is repeated that meets a rate limit or finds no majority.
+    /// How long to retry a request that is rate-limited or finds no quorum.
     private static let retryTimeout = Interval.seconds(60)
 
     /// A failure only counts when a room needs the connection: keyed rooms use the HTTP API.
@@ -145,7 +145,7 @@ struct ClientRooms: RoomTarget {
 
     private func ask<Value>(_ room: RoomName, _ request: (String) async throws -> Value) async throws -> Value {
         guard let name = String(validating: room.bytes, as: UTF8.self) else {
-            throw RoomRefusal(description: "its name is no text: \(ClientRooms.advice)")
+            throw RoomRefusal(description: "its name is not valid UTF-8: \(ClientRooms.advice)")
         }
         let deadline = MonotonicClock.now() + ClientRooms.retryTimeout
         while true {

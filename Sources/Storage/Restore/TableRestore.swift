@@ -7,16 +7,15 @@ import EventLoops
 import Primitives
 import Rooms
 
-/// Copies the keys of a backup's keyed rooms into the running cluster, through its HTTP API. This is the way
-/// where no admin port can be used, and does not keep senders.
+/// Copies the rows of a backup's keyed rooms into the running cluster through its HTTP API. This is the fallback when no admin port is available, and it does not preserve senders.
 struct TableRestore: Sendable {
-    /// Well below the 1,000 commands of a batch.
+    /// Well below the API's limit of 1,000 commands per batch.
     private static let together = 500
-    /// For so long, commands are repeated that all meet a rate limit or find no majority.
+    /// How long to retry while every command is rate-limited or finds no quorum.
     private static let retryTimeout = Interval.seconds(30)
 
     let target: ClusterConfiguration
-    /// Keys that are there are overwritten.
+    /// Whether existing keys are overwritten.
     let replaces: Bool
 
     func run(_ table: KeyedTable, of room: RoomName) async throws -> RestoreCounts {

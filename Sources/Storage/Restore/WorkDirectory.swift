@@ -3,8 +3,7 @@ import Console
 import Glibc
 import LogStorage
 
-/// A private directory for the decrypted data of a backup. Its process holds a lock on it, which tells it from one that
-/// a killed process has left behind.
+/// A private directory for the decrypted data of a backup. The process holds a lock on it, which distinguishes it from a directory that a killed process left behind.
 struct WorkDirectory: Sendable {
     private static let prefix = "vencejo-restore-"
 
@@ -21,7 +20,7 @@ struct WorkDirectory: Sendable {
         var template = Array("\(folder)/\(WorkDirectory.prefix)XXXXXX".utf8CString)
         guard mkdtemp(&template) != nil else { throw BackupFailure(folder, errno) }
         path = String(decoding: template.dropLast().map(UInt8.init(bitPattern:)), as: UTF8.self)
-        // The descriptor stays open until the process ends.
+        // The descriptor stays open until the process exits.
         flock(open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), LOCK_EX)
         guard mkdir(data, 0o700) == 0 else {
             defer { rmdir(path) }
@@ -36,7 +35,7 @@ struct WorkDirectory: Sendable {
         guard descriptor >= 0 else { return }
         defer { close(descriptor) }
         var information = stat()
-        // Only what `init` makes: private, and with nothing but the data in it.
+        // Delete only what `init` could have created: a private directory that contains nothing but `data`.
         guard fstat(descriptor, &information) == 0, information.st_uid == geteuid(), information.st_mode & 0o077 == 0,
             (try? PosixDisk().list(path)) == ["data"], flock(descriptor, LOCK_EX | LOCK_NB) == 0
         else { return }

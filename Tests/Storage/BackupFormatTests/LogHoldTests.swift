@@ -26,7 +26,7 @@ import Testing
         #expect(hold.held.isEmpty)
     }
 
-    @Test("the log stays until the series goes on, whatever fails or is backed up in between")
+    @Test("the log stays until the series continues, whatever fails or is backed up in between")
     func series() {
         var hold = held()
         hold.beginCut(behind: [one: 55, two: 55], at: Self.hour)
@@ -38,14 +38,14 @@ import Testing
         #expect(hold.held.isEmpty)
     }
 
-    @Test("the hold survives a restart, and ends with its time in either direction", arguments: [0, 2 * hour])
+    @Test("the hold survives a restart, and expires whichever way the clock moves", arguments: [0, 2 * hour])
     func lifetime(_ now: Timestamp) throws {
         var hold = try LogHold(lifetime: Self.hour, decoding: held().encoded())
         #expect(hold.request(one, below: 50, at: Self.hour)?.below == 10)
         #expect(hold.review(at: now).map(\.below) == [50])
     }
 
-    @Test("over the budget, the largest log goes and is not held again before the next backup")
+    @Test("over the budget, the largest log is released and is not held again before the next backup")
     func budget() {
         var hold = held()
         #expect(hold.shrink(to: 10, sizes: [one: 3, two: 7]).isEmpty)

@@ -13,7 +13,7 @@ import Testing
         leaders: ["n1"]
     )
 
-    /// A copy with a snapshot at 30 and, if there is another, at 40, and segments of ten entries.
+    /// A replica with a snapshot at 30 and, if there is another, at 40, and segments of ten entries.
     private static func source(
         _ node: String,
         isDirect: Bool = true,
@@ -40,7 +40,7 @@ import Testing
 
     private static func names(_ plan: BackupPlan) -> [String]? { plan.parts.first?.content.files.map(\.name) }
 
-    @Test("a damaged snapshot gives way to an older one, and a damaged segment to another node's copy")
+    @Test("a damaged snapshot gives way to an older one, and a damaged segment to another node's replica")
     func damaged() {
         func plan(without file: String, _ nodes: String...) -> BackupPlan {
             BackupPlan(
@@ -55,7 +55,7 @@ import Testing
         #expect(plan(without: "51.seg", "n1", "n2").parts.map(\.node) == ["n2"])
     }
 
-    @Test("a copy with a hole in its log is not taken")
+    @Test("a replica with a gap in its log is not used")
     func hole() {
         var source = Self.source("n2")
         source.checkpoint.groups[0].files.removeAll { $0.name == "31.seg" }
@@ -78,7 +78,7 @@ import Testing
         #expect(BackupPlan(Self.cut, from: [one, far]).parts.first?.node == "n1")
     }
 
-    @Test("a copy that lacks something of the cut is not used")
+    @Test("a replica that does not reach the cut is not used")
     func unfit() {
         let otherTerm = [TermStart(index: 20, term: 1), TermStart(index: 45, term: 3)]
         for source in [
@@ -103,7 +103,7 @@ import Testing
         #expect(BackupPlan(Self.cut, since: other, from: [Self.source("n2")]).parts.first?.content.after == nil)
     }
 
-    @Test("a checkpoint is read as it was written, and refuses names that lead elsewhere")
+    @Test("a checkpoint is read as it was written, and rejects path traversal in file names")
     func checkpoint() throws {
         var checkpoint = Self.source("n2").checkpoint
         #expect(try Checkpoint(decoding: checkpoint.encoded()) == checkpoint)

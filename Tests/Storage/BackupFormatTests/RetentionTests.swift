@@ -44,7 +44,7 @@ import Testing
         #expect(Self.kept(rows, BackupRetention(newest: 1, days: 0)) == [1, 2, 3, 5])
     }
 
-    @Test("a copy of the cluster at other addresses leaves the original's backups alone, and a grown one does not")
+    @Test("a clone of the cluster at other addresses leaves the original's backups alone, and a grown one does not")
     func copied() {
         var rows = Self.rows(4)
         for (row, addresses) in [["a", "b"], ["x", "y"], ["a", "b"], ["y", "z"]].enumerated() {
@@ -53,7 +53,7 @@ import Testing
         #expect(Self.kept(rows, BackupRetention(newest: 1, days: 0)) == [1, 3, 4])
     }
 
-    @Test("a backup that cannot be restored takes no other's place")
+    @Test("a backup that cannot be restored does not count towards the limits")
     func damaged() {
         let (rows, two) = (Self.rows(7, chain: 2), BackupRetention(newest: 2, days: 0))
         #expect(Self.kept(rows, two) == [5, 6, 7])
@@ -87,7 +87,7 @@ import Testing
         #expect(Self.kept(Array(rows.prefix(2)), BackupRetention(newest: 24, days: 7)) == [1, 2])
     }
 
-    @Test("what a kept backup continues stays, too")
+    @Test("the chain of a kept backup is kept too")
     func chains() {
         let rows = Self.rows(12, chain: 5)
         #expect(Self.kept(rows, BackupRetention(newest: 1, days: 0)) == [11, 12])

@@ -94,7 +94,7 @@ struct SampleBackup {
         }
     }
 
-    @Test("a missing end is found wherever it begins")
+    @Test("truncation is detected at any offset")
     func truncated() {
         let stream = SampleBackup(seed: 4).stream
         for length in stream.indices {
@@ -103,7 +103,7 @@ struct SampleBackup {
         #expect(throws: BackupDamage.trailing(offset: stream.count)) { try SampleBackup.read(stream + [0]) }
     }
 
-    @Test("a missing piece is named, and so is one that comes twice")
+    @Test("a missing piece is reported, and so is a duplicate")
     func missing() throws {
         let sample = SampleBackup(seed: 5)
         for row in sample.parts.indices.dropFirst() {
@@ -147,7 +147,7 @@ struct SampleBackup {
         #expect(isWhole)
     }
 
-    @Test("what is no backup is refused at once")
+    @Test("a file that is not a backup is rejected immediately")
     func foreign() {
         #expect(throws: BackupDamage.notABackup) { try SampleBackup.read(Array("REDIS0011".utf8)) }
         #expect(throws: BackupDamage.notABackup) { try SampleBackup.read(Array("no".utf8)) }

@@ -35,8 +35,8 @@ struct NodeTakeoverHost: TakeoverHost {
     }
 
     func logFailure(_ error: any Error) {
-        node.events.append(kind: "redis", "the takeover was given up: \(error)")
-        node.logger.warning("the takeover was given up", metadata: ["reason": "\(error)"])
+        node.events.append(kind: "redis", "the takeover was aborted: \(error)")
+        node.logger.warning("the takeover was aborted", metadata: ["reason": "\(error)"])
     }
 }
 

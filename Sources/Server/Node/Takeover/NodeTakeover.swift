@@ -8,12 +8,11 @@ import NIOCore
 import Primitives
 import Rooms
 
-/// The shell of `TakeoverFollower`. While the cluster's rooms are in Redis, it connects the hubs to it, tells them
-/// their route, and writes the node's changes of the record.
+/// The I/O shell of `TakeoverFollower`. While the cluster's rooms are in Redis, it connects the hubs to Redis, sets their route, and writes this node's changes to the takeover record.
 ///
 /// Confined to shard 0's loop, except for `firstRoute`, `carry` and the methods that are `async`.
 final class NodeTakeover: @unchecked Sendable {
-    /// The route with which the hubs begin.
+    /// The initial route of the hubs.
     let firstRoute: RoomRoute
 
     private let setup: NodeSetup
@@ -22,7 +21,7 @@ final class NodeTakeover: @unchecked Sendable {
     private let inboxes: ShardInboxes
     private let events: EventLog
     private var follower: TakeoverFollower
-    /// The route that the hubs were told, and how many answers to that are missing.
+    /// The route last sent to the hubs, and how many of them have yet to confirm it.
     private var told: RoomRoute
     private var unconfirmed = 0
     private var isWriting = false
@@ -83,7 +82,7 @@ final class NodeTakeover: @unchecked Sendable {
     private func connect(on shard: Shard) {
         guard !isConnecting else { return }
         isConnecting = true
-        // The adapter adds itself to the work of each tick, which it cannot do within one.
+        // The adapter registers a tick handler, which is not allowed during a tick.
         shard.loop.execute { [self] in
             do {
                 redis = try RedisBridge.detour(setup, on: shard, events) { [inboxes] hub, message in
@@ -108,13 +107,13 @@ final class NodeTakeover: @unchecked Sendable {
             .call { [self] runtime in
                 runtime.broker.hub.follow(route)
                 if let work = runtime.broker.hub.takeDetourWork() { carry(work) }
-                // It arrives behind the hub's last requests.
+                // Inboxes are FIFO, so this confirmation arrives after the hub's last requests.
                 inboxes.post(.call { [self] _ in unconfirmed -= 1 }, to: 0)
             }
         )
     }
 
-    /// Takes the work of a hub. Called on its loop.
+    /// Forwards a hub's requests and outcomes to shard 0. Called on the hub's loop.
     func carry(_ work: DetourWork) {
         inboxes.post(
             .call { [self] _ in
@@ -133,7 +132,7 @@ final class NodeTakeover: @unchecked Sendable {
         await withCheckedContinuation { continuation in inboxes.post(.call { body($0, continuation) }, to: 0) }
     }
 
-    /// Nil if the rooms are the cluster's.
+    /// Nil once the cluster serves the rooms.
     func record() async -> Takeover? { await onLoop { [self] in $1.resume(returning: records.takeover) } }
 
     /// Nil unless the rooms are in Redis.

@@ -6,8 +6,8 @@ import Console
 struct BackupCheckCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "check",
-        abstract: "Verify every block of a backup, or all backups of a directory and their chains.",
-        discussion: "Prints the moments that `restore --until` can reach. Exit codes: 0 all is good, 1 it is not."
+        abstract: "Verify every block of a backup, or all backups and chains in a directory.",
+        discussion: "Prints the points in time that `restore --until` can reach. Exit codes: 0 intact, 1 not intact."
     )
 
     @Argument(help: "The backup, a directory of backups, or - for standard input.")

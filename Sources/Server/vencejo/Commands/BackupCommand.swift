@@ -9,10 +9,10 @@ import Primitives
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "backup",
-        abstract: "Back up a running cluster: rooms, keys, users and members, as of one moment.",
+        abstract: "Back up a running cluster: rooms, keys, users and members, at one point in time.",
         discussion: """
-            Everybody goes on working. `vencejo backup --to DIR` writes a new file in DIR, `vencejo backup check DIR` \
-            verifies them. See docs/operations/deployment.md. Exit codes: 0 done, 1 there is no backup.
+            Clients keep working. `vencejo backup --to DIR` writes a new file in DIR, `vencejo backup check DIR` \
+            verifies them. See docs/operations/backup.md. Exit codes: 0 success, 1 failure.
             """,
         subcommands: [Take.self, BackupCheckCommand.self],
         defaultSubcommand: Take.self
@@ -22,10 +22,10 @@ struct BackupCommand: AsyncParsableCommand {
     struct Take: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "take",
-            abstract: "Make a backup. This is what `vencejo backup` does by itself."
+            abstract: "Take a backup. This is the default subcommand."
         )
 
-        @Option(name: .long, help: "A new file, a directory that gets one, or - for standard output.")
+        @Option(name: .long, help: "A new file, a directory to create one in, or - for standard output.")
         var to: String?
 
         @Option(
@@ -37,25 +37,25 @@ struct BackupCommand: AsyncParsableCommand {
         @Option(
             name: .long,
             help: ArgumentHelp(
-                "Take only what was written since this backup, or since the `last` one in --to's directory.",
+                "Take an incremental backup since this one, or since the `last` one in the --to directory.",
                 valueName: "file|last"
             )
         )
         var since: String?
 
-        @Option(name: .long, help: "Go on, and make a backup whenever this time has passed, e.g. 1h.")
+        @Option(name: .long, help: "Keep running, and take a backup at this interval, e.g. 1h.")
         var every: String?
 
         @Option(
             name: .long,
-            help: "In --to's directory, keep so many of the newest backups, and delete others."
+            help: "Keep this many of the newest backups in the --to directory, and delete the rest."
         )
         var keep: Int?
 
-        @Option(name: .long, help: "Keep the last backup of each of so many days, too.")
+        @Option(name: .long, help: "Also keep the last backup of each day, for this many days.")
         var keepDaily: Int?
 
-        @Option(name: .long, help: "After each backup, write how it went to this file, in Prometheus's text format.")
+        @Option(name: .long, help: "After each backup, write the result to this file in the Prometheus text format.")
         var metricsFile: String?
 
         @OptionGroup var keyOptions: BackupKeyOptions
@@ -64,18 +64,18 @@ struct BackupCommand: AsyncParsableCommand {
         private var interval: Interval? { every.flatMap(SettingText.duration) }
         func validate() throws {
             guard (to == nil) != (toCommand == nil) else {
-                throw ValidationError("where to? --to FILE, --to DIR, --to - or --to-command 'COMMAND'")
+                throw ValidationError("specify one destination: --to FILE, --to DIR, --to - or --to-command 'COMMAND'")
             }
             if to == "-", isatty(STDOUT_FILENO) == 1 {
                 throw ValidationError("--to - would write the backup to the terminal: add | COMMAND or > FILE")
             }
             if every != nil {
                 guard let interval, interval >= .seconds(10) else {
-                    throw ValidationError("--every is a duration from 10s on, such as 1h")
+                    throw ValidationError("--every must be a duration of at least 10s, such as 1h")
                 }
             }
             guard keep ?? 1 > 0, keepDaily ?? 1 > 0 else {
-                throw ValidationError("--keep and --keep-daily are numbers from 1 on")
+                throw ValidationError("--keep and --keep-daily must be at least 1")
             }
         }
 

@@ -7,12 +7,12 @@ import RESP
 struct ImportCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "import",
-        abstract: "Take over all keys of a Redis server, while it is in use, or those of its files.",
+        abstract: "Import all keys from a live Redis server, or from its RDB or AOF files.",
         discussion: """
             SOURCE is redis://[user:password@]host:port, or rediss:// for TLS, an RDB file, an AOF file, or the \
             directory of an AOF (appendonlydir). From a server, the import first copies all keys and then follows what \
             changes. When it says that it has caught up, stop the writers, move the clients to Vencejo, and press \
-            Ctrl-C. See docs/getting-started/coming-from-redis.md. Exit code 1 if the keys are not complete.
+            Ctrl-C. See docs/getting-started/coming-from-redis.md. Exit code 1 if the import is incomplete.
             """
     )
 
@@ -31,13 +31,13 @@ struct ImportCommand: AsyncParsableCommand {
     @Flag(name: .long, help: "Delete all keys of the cluster first. Without this, a cluster with keys is refused.")
     var replace = false
 
-    @Flag(name: .long, help: "Then also take over the users (ACL) of the server, except the default user.")
+    @Flag(name: .long, help: "Also import the server's ACL users, except the default user.")
     var users = false
 
-    @Option(name: .long, help: "End by itself when the source has written nothing for so many seconds.")
+    @Option(name: .long, help: "Finish when the source has had no writes for this many seconds.")
     var untilIdle: Double?
 
-    @Flag(name: .long, help: "One JSON object a second, and one for the result.")
+    @Flag(name: .long, help: "Print one JSON object per second, and one for the result.")
     var json = false
 
     @OptionGroup var configurationOptions: ConfigurationOptions

@@ -10,70 +10,70 @@ import Restore
 struct RestoreCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "restore",
-        abstract: "Make a new cluster from a backup, or bring single rooms and keys back into the running one.",
+        abstract: "Create a new cluster from a backup, or restore selected rooms and keys into a running one.",
         discussion: """
-            By itself, it writes the data directory of one node, which must be empty. The node then founds a cluster \
+            By default, it writes the data directory of one node, which must be empty. The node then founds a cluster \
             with everything in it, and the others join it with --join. With --rooms and --keys, it copies these into \
-            the running cluster; a repeated run does no harm. With --drill, it only tries whether the backup can be \
-            restored. See docs/operations/recovery.md. Exit codes: 0 done, 1 not done.
+            the running cluster; it is safe to repeat. With --drill, it only tests whether the backup can be \
+            restored. See docs/operations/restore.md. Exit codes: 0 success, 1 failure.
             """
     )
 
     @Argument(
-        help: "The backup, or - for standard input. Backups that continue it follow in their order."
+        help: "The full backup, or - for standard input, followed by its incremental backups in order."
     )
     var files: [String]
 
     @OptionGroup var first: FirstNodeOptions
 
-    @Option(name: .long, help: "Leave out what was written later, e.g. 2026-12-22T20:00:00Z.")
+    @Option(name: .long, help: "Restore to this point in time, e.g. 2026-12-22T20:00:00Z.")
     var until: String?
 
-    @Option(name: .long, help: "Bring back what these rooms lack: messages, scheduled ones and keys, e.g. 'orders:*'.")
+    @Option(name: .long, help: "Restore missing messages, scheduled messages and rows of these rooms, e.g. 'orders:*'.")
     var rooms: String?
 
-    @Option(name: .long, help: "Bring these keys back, with their expiry, e.g. 'cart:*'.")
+    @Option(name: .long, help: "Restore these Redis keys with their expiry, e.g. 'cart:*'.")
     var keys: String?
 
-    @Flag(name: .long, help: "With --keys and --rooms: overwrite keys that are there, instead of leaving them.")
+    @Flag(name: .long, help: "With --keys and --rooms: overwrite existing keys instead of skipping them.")
     var replace = false
 
     @Option(name: .long, help: "With --rooms, if no admin port can be used: the token of a user who may publish.")
     var token: String?
 
-    @Flag(name: .long, help: "Restore beside the running cluster, compare, report the times, and clean up.")
+    @Flag(name: .long, help: "Restore to a temporary node, verify it, report the timings, and clean up.")
     var drill = false
 
     @Option(
         name: .long,
-        help: "With --rooms, --keys and --drill: where there is room for the backup. Default: $TMPDIR."
+        help: "With --rooms, --keys and --drill: the directory to unpack the backup in. Default: $TMPDIR."
     )
     var work: String?
 
     @Flag(name: .long, help: "Print the report as one JSON object.")
     var json = false
 
-    @Option(name: .long, help: "With --drill: write how it went to this file, in Prometheus's text format.")
+    @Option(name: .long, help: "With --drill: write the result to this file in the Prometheus text format.")
     var metricsFile: String?
 
     @OptionGroup var keyOptions: BackupKeyOptions
     @OptionGroup var configurationOptions: ConfigurationOptions
 
-    /// Nothing is written into a node's data directory.
+    /// Whether the restore runs beside a live cluster, without writing to any node's data directory.
     private var isBeside: Bool { drill || rooms != nil || keys != nil }
 
     func validate() throws {
         if let until, UTCText.parse(until) == nil {
-            throw ValidationError("--until is a time in UTC such as 2026-12-22T20:00:00Z")
+            throw ValidationError("--until must be a time in UTC such as 2026-12-22T20:00:00Z")
         }
-        if drill, rooms != nil || keys != nil { throw ValidationError("--drill brings nothing back into the cluster") }
+        if drill, rooms != nil || keys != nil { throw ValidationError("--drill cannot be combined with --rooms or --keys") }
         if replace, keys == nil, rooms == nil { throw ValidationError("--replace needs --keys or --rooms") }
         if metricsFile != nil, !drill { throw ValidationError("--metrics-file needs --drill") }
         if isBeside, first.node != nil || first.data != nil {
             throw ValidationError("--node and --data are for a new cluster, without --rooms, --keys and --drill")
         }
         if files.contains(where: { $0.hasPrefix("redis://") || $0.hasPrefix("rediss://") }) {
-            throw ValidationError("a Redis is no backup: vencejo import copies its keys, vencejo takeover its rooms")
+            throw ValidationError("a Redis server is not a backup: use vencejo import (keys) or takeover (rooms)")
         }
     }
 

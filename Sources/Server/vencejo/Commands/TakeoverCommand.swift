@@ -11,7 +11,7 @@ import Restore
 struct TakeoverCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "takeover",
-        abstract: "Move from Redis mode to a cluster, node by node, while clients work.",
+        abstract: "Move from Redis mode to a cluster, node by node, without downtime.",
         discussion: """
             Set backplane = "cluster" in the file and keep its [redis] section. Run `begin` for one node and restart \
             it, restart the others with --join, then run `finish`. See docs/redis/redis-mode.md.
@@ -52,8 +52,8 @@ struct TakeoverCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Copy the rooms from Redis, and let the cluster serve them.",
             discussion: """
-                Guaranteed publishes wait while the last messages are copied. Exit code 0 when the rooms are the \
-                cluster's; 1 when they are still in Redis, or the node has stopped answering. It can be repeated.
+                Guaranteed publishes wait while the last messages are copied. Exit code 0 when the cluster serves the \
+                rooms; 1 when they are still in Redis, or the node has stopped answering. It is safe to retry.
                 """
         )
 
@@ -74,7 +74,7 @@ struct TakeoverCommand: AsyncParsableCommand {
                 report = try await follow(cluster, name)
             } catch {
                 Output.error(
-                    "vencejo: \(name) does not answer any more (\(AdminClient.explain(error))): run this again"
+                    "vencejo: \(name) has stopped responding (\(AdminClient.explain(error))): run this again"
                 )
                 throw ExitCode.failure
             }

@@ -3,9 +3,9 @@ import Console
 import Glibc
 import Locks
 
-/// A child process. Its standard input is a pipe that closes when this process ends, which tells the child to stop.
+/// A child process. Its standard input is a pipe that closes when this process exits, which tells the child to stop.
 package final class ChildProcess: Sendable {
-    /// How a process ended.
+    /// How a process exited.
     package enum Exit: Equatable, Sendable, CustomStringConvertible {
         case code(Int32)
         case signal(Int32)
@@ -112,7 +112,7 @@ package final class ChildProcess: Sendable {
     /// Nil while the process runs.
     package var exit: Exit? { state.withLock { $0.exit } }
 
-    /// Waits for the end of the process. All its output has been passed to `onLine` by then.
+    /// Waits for the process to exit. All its output has been passed to `onLine` by then.
     package func wait() async -> Exit {
         await withCheckedContinuation { continuation in
             let exit = state.withLock { state -> Exit? in
@@ -123,7 +123,7 @@ package final class ChildProcess: Sendable {
         }
     }
 
-    /// Sends a signal. Does nothing after the process has ended, because its pid may belong to another process by then.
+    /// Sends a signal. Does nothing after the process has exited, because its pid may have been reused.
     package func signal(_ number: Int32) {
         state.withLock { if $0.exit == nil { kill(pid, number) } }
     }

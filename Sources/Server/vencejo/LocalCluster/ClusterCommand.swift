@@ -10,9 +10,9 @@ import Primitives
 struct ClusterCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "cluster",
-        abstract: "Run every node of cluster.toml on this machine, and watch them.",
+        abstract: "Run every node of cluster.toml on this machine, and supervise them.",
         discussion: """
-            Ctrl-C stops all nodes cleanly, a second one at once. A node that dies is started again; one that has left \
+            Ctrl-C stops all nodes cleanly, a second one kills them. A node that dies is restarted; one that has left \
             the cluster, or was stopped, is not.
             """
     )
@@ -24,11 +24,11 @@ struct ClusterCommand: AsyncParsableCommand {
 
     @Option(
         name: .long,
-        help: "Run so many nodes, more than the file has, by a file that is written beside their data directories."
+        help: "Run this many nodes, using an extended configuration written next to their data directories."
     )
     var nodes: Int?
 
-    @Flag(name: .long, help: "No live table, only lines.")
+    @Flag(name: .long, help: "Print plain lines instead of the live table.")
     var noTable = false
 
     @Option(name: .long, help: "Keep the nodes' data under this directory instead of their data_dir.")
@@ -46,12 +46,12 @@ struct ClusterCommand: AsyncParsableCommand {
         if let nodes, nodes != configuration.nodes.count {
             guard (configuration.nodes.count...WiderCluster.nodesMax).contains(nodes) else {
                 throw ValidationError(
-                    "--nodes is \(configuration.nodes.count), which \(path) has, to \(WiderCluster.nodesMax)"
+                    "--nodes must be between \(configuration.nodes.count) (as in \(path)) and \(WiderCluster.nodesMax)"
                 )
             }
             path = try WiderCluster.write(configuration, from: path, count: nodes, data: data)
             configuration = try ConfigurationOptions.load(path)
-            Output.line("\(nodes) nodes by \(path); other commands find them with --config \(path)")
+            Output.line("\(nodes) nodes configured in \(path); other commands find them with --config \(path)")
         }
         if fresh { try deleteData(configuration) }
         let terminal = Terminal(interactive: !noTable && !killDemo)
@@ -76,7 +76,7 @@ struct ClusterCommand: AsyncParsableCommand {
             for await _ in interrupts {
                 count += 1
                 if count == 1 {
-                    terminal.line(terminal.style.paint("stopping; again to stop at once", .bold))
+                    terminal.line(terminal.style.paint("stopping; press Ctrl-C again to stop immediately", .bold))
                     work.cancel()
                 } else {
                     await supervisor.killAll()

@@ -14,7 +14,7 @@ actor ClusterSupervisor {
         var failures = 0
         /// True while the node must stay down, because `--kill-demo` has killed it.
         var isHeld = false
-        /// True if the node has ended for good and is not restarted.
+        /// True if the node has exited and will not be restarted.
         var hasEnded = false
     }
 
@@ -85,18 +85,18 @@ actor ClusterSupervisor {
                 continue
             }
             if exit == .code(0) {
-                report(nil, "\(name) has ended: it has left the cluster or was stopped, and is not started again")
+                report(nil, "\(name) has exited: it left the cluster or was stopped, and will not be restarted")
                 members[index].hasEnded = true
                 return
             }
             if exit == .code(NodeError.leftStatus) {
-                report(nil, "\(name) does not belong to this cluster any more: it is not started again")
+                report(nil, "\(name) does not belong to this cluster any more: it will not be restarted")
                 members[index].hasEnded = true
                 return
             }
             members[index].failures = NIODeadline.now() - began > .seconds(30) ? 1 : members[index].failures + 1
             if exit == .code(78) {
-                report(nil, "\(name) refuses its configuration (\(exit)): stopping")
+                report(nil, "\(name) rejected its configuration (\(exit)): stopping")
                 failure = ExitCode(78)
                 return
             }
@@ -106,7 +106,7 @@ actor ClusterSupervisor {
                 return
             }
             let seconds = min(30, 1 << min(members[index].failures - 1, 5))
-            report(nil, "\(name) has ended with \(exit); starting it again in \(seconds) s")
+            report(nil, "\(name) stopped with \(exit); restarting it in \(seconds) s")
             for _ in 0..<seconds * 10 where !isStopping { try? await Task.sleep(for: .milliseconds(100)) }
         }
     }
@@ -126,7 +126,7 @@ actor ClusterSupervisor {
     /// Lets a killed node start again.
     func release(_ index: Int) { members[index].isHeld = false }
 
-    /// Asks all nodes to stop, and waits until they have ended.
+    /// Asks all nodes to stop, and waits until they have exited.
     func stop() async {
         isStopping = true
         signalAll(SIGTERM)

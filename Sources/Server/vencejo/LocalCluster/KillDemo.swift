@@ -92,7 +92,7 @@ struct KillDemo {
         let silence = longestSilence(published.withLock { $0.acknowledged.map(\.at) }, around: killed)
         say("\(successor) has taken over. The longest time without an acknowledgement was \(silence) ms.")
         await supervisor.release(victim)
-        say("\(owner) starts again.")
+        say("Restarting \(owner).")
         try await awaitReady(victim)
         say("\(owner) is back.")
         try await Task.sleep(for: .seconds(1))
@@ -105,7 +105,7 @@ struct KillDemo {
         say(
             """
             \(isGood ? "Held" : "BROKEN"): \(result.acknowledged.count) acknowledged, \
-            \(result.retries) tries repeated, silence \(silence) ms, new owner \(successor).
+            \(result.retries) retries, silence \(silence) ms, new owner \(successor).
             """
         )
         return isGood

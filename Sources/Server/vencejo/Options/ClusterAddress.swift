@@ -4,24 +4,24 @@ import ClusterConfiguration
 import Console
 import VencejoClient
 
-/// The addresses of the nodes that a client command connects to.
+/// The URLs of the nodes that a client command connects to.
 struct ClusterAddress: ParsableArguments {
     @Option(
         name: .long,
-        help: "A node's address, e.g. ws://127.0.0.1:8000; may be repeated. Default: all nodes of the configuration."
+        help: "A node's URL, e.g. ws://127.0.0.1:8000; may be repeated. Default: all nodes of the configuration."
     )
     var url: [String] = []
 
-    @Option(name: .long, help: "The token of a user, if the nodes want one. See: vencejo token --help.")
+    @Option(name: .long, help: "A user's token, if the nodes require one. See: vencejo token --help.")
     var token: String?
 
     @OptionGroup var configurationOptions: ConfigurationOptions
 
     func validate() throws {
-        if token?.isEmpty == true { throw ValidationError("--token: it is empty") }
+        if token?.isEmpty == true { throw ValidationError("--token must not be empty") }
     }
 
-    /// The addresses, in the order in which they are tried.
+    /// The URLs, in the order in which they are tried.
     func urls() throws -> [String] {
         url.isEmpty ? try configurationOptions.load().gatewayURLs : url
     }
@@ -40,10 +40,10 @@ struct ClusterAddress: ParsableArguments {
                 Output.error("Is the cluster running? Try: vencejo cluster")
             case .unreachable(let reason):
                 Output.error("vencejo: cannot reach \(urls.joined(separator: ", ")): \(reason)")
-                // A node that has answered with a status runs.
+                // A node that returned an HTTP status is evidently running.
                 if !reason.contains(" answers ") { Output.error("Is the cluster running? Try: vencejo status") }
             case .invalidURL(let url):
-                Output.error("vencejo: \"\(url)\" is not an address like ws://127.0.0.1:8000")
+                Output.error("vencejo: \"\(url)\" is not a URL like ws://127.0.0.1:8000")
                 throw ExitCode(64)
             default: Output.error("vencejo: \(FailureText.describe(failure))")
             }

@@ -19,7 +19,7 @@ struct ConfigurationOptions: ParsableArguments {
             Output.error("\(error)")
             if !path.hasPrefix("/"), !DirectoryTree.hasWorkingDirectory {
                 Output.error(
-                    "The working directory is not there any more: go to one that is, or name a file from / on."
+                    "The working directory no longer exists: change to another one, or use an absolute path."
                 )
             } else if access(path, F_OK) != 0, config == nil {
                 Output.error("Run in the directory of cluster.toml, or name the file with --config.")

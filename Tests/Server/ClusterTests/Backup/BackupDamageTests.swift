@@ -16,7 +16,7 @@ extension RealProcesses {
         private static let perRound = 40
 
         @Test(
-            "among killed nodes, flipped bits and lost files, each backup either fails or restores equal",
+            "among killed nodes, flipped bits and lost files, each backup either fails or restores the same data",
             .timeLimit(.minutes(10)),
             arguments: seeds
         )
@@ -65,7 +65,7 @@ extension RealProcesses {
             keys.close()
         }
 
-        /// Returns whether the backup has reported success. The cluster is whole again afterwards.
+        /// Returns whether the backup has reported success. The cluster is healthy again afterwards.
         private static func backUpAmongFaults(_ cluster: ProcessCluster, _ folder: String, _ random: inout Xoshiro256)
             async throws -> Bool
         {

@@ -98,7 +98,7 @@ extension RealProcesses {
             #expect(try await !eventually(within: 0.3) { access(file + ".whole", F_OK) == 0 })
         }
 
-        @Test("with --every, backups go on after one has failed, until the command is stopped", .timeLimit(.minutes(3)))
+        @Test("with --every, backups continue after one has failed, until the command is stopped", .timeLimit(.minutes(3)))
         func every() async throws {
             try await Self.withNode { cluster, folder in
                 let (metrics, lines) = (cluster.directory + "/backup.prom", Lines())
@@ -125,7 +125,7 @@ extension RealProcesses {
         )
         func keep() async throws {
             try await Self.withNode { cluster, folder in
-                // These stand for the backups of former days.
+                // These simulate the backups of previous days.
                 func plant(_ name: String, since: String? = nil, day: UInt64, of owner: String? = nil) async throws {
                     let path = "\(folder)/\(name).backup"
                     let base = since.map { ["--since", "\(folder)/\($0).backup"] } ?? []

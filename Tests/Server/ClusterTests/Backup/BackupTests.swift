@@ -101,7 +101,7 @@ extension RealProcesses {
             return seen
         }
 
-        /// Ends all nodes and deletes their disks.
+        /// Kills all nodes and deletes their disks.
         private static func destroy(_ cluster: ProcessCluster) async throws {
             for index in cluster.nodes.indices { cluster.child(index)?.signal(SIGKILL) }
             for index in cluster.nodes.indices { await cluster.kill(index) }

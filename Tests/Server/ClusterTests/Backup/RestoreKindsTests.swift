@@ -187,7 +187,7 @@ extension RealProcesses {
                 let restore = ["restore", "--rooms", "slow", "--work", cluster.directory] + BackupFiles.list(folder)
                 for count in [8, 0] {
                     let done = try await cluster.command(restore, try cluster.withoutAdminPorts())
-                    #expect(done.exit == .code(0) && done.text.contains("\(count) messages are back"), "\(done)")
+                    #expect(done.exit == .code(0) && done.text.contains("\(count) messages restored"), "\(done)")
                 }
             }
         }

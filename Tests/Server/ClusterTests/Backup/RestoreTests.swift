@@ -56,7 +56,7 @@ extension RealProcesses {
                     #expect(try await eventually(within: 60) { chain.acknowledged.value >= goal })
                     before.append(chain.acknowledged.value)
                     if round == 2 {
-                        // Between the second backup and the last. Names and times have seconds.
+                        // Between the second backup and the last. Names and times have a resolution of one second.
                         try await Task.sleep(for: .milliseconds(1100))
                         moment = UTCText.of(UInt64(Date().timeIntervalSince1970 * 1000))
                         before[2] = chain.acknowledged.value
@@ -93,7 +93,7 @@ extension RealProcesses {
 
                 try FileManager.default.removeItem(atPath: cluster.nodes[0].data)
                 let hole = try await Self.run(cluster, ["restore", "--node", "n1", files[0], files[2]], Self.key)
-                #expect(hole.exit == .code(1) && hole.text.contains("in their order"), "\(hole)")
+                #expect(hole.exit == .code(1) && hole.text.contains("list them in order"), "\(hole)")
                 let locked = try await Self.run(cluster, ["restore", "--node", "n1", files[0]])
                 #expect(locked.exit == .code(1) && locked.text.contains("it is encrypted"), "\(locked)")
                 let early = ["restore", "--node", "n1", files[0], "--until", "2020-01-01T00:00:00Z"]
@@ -133,7 +133,7 @@ extension RealProcesses {
                 try FileManager.default.createDirectory(atPath: work, withIntermediateDirectories: true)
                 let drill = try await Self.run(cluster, ["restore", file, "--drill", "--work", work])
                 #expect(drill.exit == .code(0) && drill.text.contains("202 keys"), "\(drill)")
-                #expect(drill.text.contains("The restored node has what the backup has"), "\(drill)")
+                #expect(drill.text.contains("The restored node matches the backup"), "\(drill)")
                 let metrics = cluster.directory + "/drill.prom"
                 let watched = ["--drill", "--json", "--work", work, "--metrics-file", metrics]
                 let facts = try Self.report(try await Self.run(cluster, ["restore", file] + watched).text)
@@ -158,7 +158,7 @@ extension RealProcesses {
                 try await redis.call("SET", "cart:7", "new")
                 let keys = ["restore", file, "--keys", "*", "--work", work]
                 let back = try await Self.run(cluster, keys)
-                #expect(back.exit == .code(0) && back.text.contains("201 keys are back, 1 are there"), "\(back)")
+                #expect(back.exit == .code(0) && back.text.contains("201 keys restored, 1 already exist"), "\(back)")
                 #expect(try await redis.call("GET", "cart:7").text == "new")
                 #expect(try await redis.call("GET", "cart:8").text == "8")
                 #expect(try await redis.call("TTL", "cart:8").number.map { 4000...5000 ~= $0 } == true)
@@ -168,7 +168,7 @@ extension RealProcesses {
                 redis.close()
 
                 let rooms = ["restore", file, "--rooms", "kept:*", "--work", work]
-                #expect(try await Self.run(cluster, rooms).text.contains("0 messages are back in 1 rooms, 20 were"))
+                #expect(try await Self.run(cluster, rooms).text.contains("0 messages restored in 1 rooms, 20 were"))
                 _ = try await cluster.post(
                     0,
                     "/api/history_remove",
@@ -176,9 +176,9 @@ extension RealProcesses {
                     headers: [("X-API-Key", "backend")]
                 )
                 let published = try await Self.run(cluster, rooms)
-                #expect(published.exit == .code(0) && published.text.contains("20 messages are back in 1 rooms"))
+                #expect(published.exit == .code(0) && published.text.contains("20 messages restored in 1 rooms"))
                 let again = try await Self.run(cluster, rooms)
-                #expect(again.exit == .code(0) && again.text.contains("20 were back already"), "\(again)")
+                #expect(again.exit == .code(0) && again.text.contains("20 were already present"), "\(again)")
                 let texts = try await client.history("kept:orders").messages.map {
                     String(decoding: $0.data, as: UTF8.self)
                 }
@@ -228,13 +228,13 @@ extension RealProcesses {
                 #expect(try await call("map_clear", #"{"channel":"board"}"#).contains(#""num_keys":603"#))
                 try await call("map_publish", #"{"channel":"board","key":"k7","data":"new"}"#)
                 let restore = ["restore", file, "--rooms", "board*", "--work", cluster.directory]
-                // Without admin ports, the HTTP API is the way.
+                // Without admin ports, the restore falls back to the HTTP API.
                 let remote = try cluster.withoutAdminPorts()
                 let keyless = try await cluster.command(restore, remote)
                 #expect(keyless.exit == .code(1) && keyless.text.contains("a valid key is needed"), "\(keyless)")
                 let back = try await cluster.command(restore, remote.merging(environment) { $1 })
                 #expect(back.exit == .code(0), "\(back)")
-                #expect(back.text.contains("602 keys of 1 keyed rooms are back, 1 are there"), "\(back)")
+                #expect(back.text.contains("602 keys of 1 keyed rooms restored, 1 already exist"), "\(back)")
                 #expect(try await row("k7").contains(#""data":"new""#))
                 #expect(try await row("k599").contains(#""data":599"#))
                 for (key, value) in special {
@@ -248,7 +248,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a key comes back with the time that it has left, and bytes that look like a text stay bytes")
+        @Test("a row is restored with its remaining TTL, and binary data that looks like text stays binary")
         func keyedRow() throws {
             let message = MessageBody(payload: Array("hi".utf8)[...], isJSON: false, key: Array("k".utf8))
             let row = Publication(offset: 1, timestamp: 1000, body: message.encoded()[...])

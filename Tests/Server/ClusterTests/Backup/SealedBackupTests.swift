@@ -37,7 +37,7 @@ import Testing
         #expect(throws: (any Error).self) { try Self.open(sealed, nil) }
     }
 
-    @Test("chunks cannot be changed, cut off or exchanged")
+    @Test("chunks cannot be modified, truncated or reordered")
     func authentic() throws {
         let plain = [UInt8](repeating: 7, count: 3 << 20)
         let key = try Self.key(1)
@@ -57,7 +57,7 @@ import Testing
         #expect(throws: (any Error).self) { try Self.open(sealed + [0], key) }
     }
 
-    @Test("a backup that is not encrypted passes, and no other text is a key")
+    @Test("an unencrypted backup passes through, and malformed keys are rejected")
     func plain() throws {
         #expect(try Self.open(Array("VNCJBAK1 and more".utf8), nil, step: 3) == Array("VNCJBAK1 and more".utf8))
         for text in ["", "secret", "AAAA", String(repeating: "A", count: 44)] {

@@ -105,7 +105,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "an import takes all keys while writers go on, and ends when the source is idle",
+            "an import copies all keys during writes, and finishes when the source is idle",
             .timeLimit(.minutes(3)),
             arguments: Effort.of([4], thorough: [1, 4])
         )
@@ -131,14 +131,14 @@ extension RealProcesses {
                 #expect(try await shop.call("SET", "k0", "1").errorText?.hasPrefix("NOPERM") == true)
                 shop.close()
 
-                // What is there now is not overwritten by accident.
+                // Existing data is not overwritten by accident.
                 let again = try await Executable.run(Self.importing(source.port, cluster))
                 #expect(again.exit == .code(1) && again.lines.last?.contains("--replace") == true, "\(again.lines)")
             }
         }
 
         @Test(
-            "an import that was killed goes on, and keeps no key that the source has deleted",
+            "an import that was killed resumes, and keeps no key that the source has deleted",
             .timeLimit(.minutes(3))
         )
         func interrupted() async throws {
@@ -165,7 +165,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a source that dies while its snapshot travels leaves nothing half done", .timeLimit(.minutes(3)))
+        @Test("a source that dies while sending its snapshot leaves nothing half done", .timeLimit(.minutes(3)))
         func deadSource() async throws {
             try await withSource(redisClients(), ["--repl-diskless-sync-delay", "0"]) { cluster, source in
                 let writer = try await RedisSocket.connect(source.port)
@@ -216,7 +216,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("the files of a server are taken: an RDB file, and an AOF in parts", .timeLimit(.minutes(3)))
+        @Test("the files of a server are imported: an RDB file, and an AOF in parts", .timeLimit(.minutes(3)))
         func files() async throws {
             try await withSource(redisClients(), ["--appendonly", "yes"]) { cluster, source in
                 let writer = try await RedisSocket.connect(source.port)
@@ -234,7 +234,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("no key is deleted for a file that is not whole, or from another program", .timeLimit(.minutes(3)))
+        @Test("no key is deleted for a file that is truncated or in another format", .timeLimit(.minutes(3)))
         func damagedFiles() async throws {
             try await withSource(redisClients(), ["--appendonly", "yes"]) { cluster, source in
                 let writer = try await RedisSocket.connect(source.port)
@@ -246,11 +246,11 @@ extension RealProcesses {
                 let command = "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n"
                 let packed: [UInt8] = [0x1f, 0x8b, 8, 0, 1, 2, 3, 4]
                 let files: [(name: String, content: Data, reason: String)] = [
-                    ("cut.rdb", snapshot.prefix(snapshot.count / 2), "is cut off"),
+                    ("cut.rdb", snapshot.prefix(snapshot.count / 2), "is truncated"),
                     ("dump.rdb.gz", Data(packed), "unpack it first, with gunzip"),
                     ("keys.csv", Data("key,value\nprecious,2\n".utf8), "neither an RDB file nor an AOF file"),
                     ("cut.aof", Data("\(command)\(command.dropLast(5))".utf8), "redis-check-aof --fix"),
-                    ("open.aof", Data("\(command)*1\r\n$5\r\nMULTI\r\n\(command)".utf8), "is cut off"),
+                    ("open.aof", Data("\(command)*1\r\n$5\r\nMULTI\r\n\(command)".utf8), "is truncated"),
                 ]
                 for (name, content, reason) in files {
                     let path = "\(source.directory)/\(name)"
@@ -260,7 +260,7 @@ extension RealProcesses {
                     #expect(result.exit == .code(1) && result.lines.last?.contains(reason) == true, "\(result.lines)")
                     #expect(try await target.call("GET", "precious").text == "1", "\(name)")
                 }
-                // The list of an AOF's parts stands for them.
+                // An AOF's manifest can be named instead of its parts.
                 let parts = try FileManager.default.contentsOfDirectory(atPath: "\(source.directory)/appendonlydir")
                 let manifest = try #require(parts.first { $0.hasSuffix(".manifest") })
                 let result = try await Executable.run([

@@ -155,7 +155,7 @@ extension RealProcesses {
 
                 let victim = try #require(Self.childProcesses(of: command.pid).first)
                 Glibc.kill(victim, SIGKILL)
-                #expect(try await eventually(within: 20) { lines.contains("has ended with signal 9") })
+                #expect(try await eventually(within: 20) { lines.contains("stopped with signal 9") })
                 let isBack = try await eventually(within: 60) {
                     let children = Self.childProcesses(of: command.pid)
                     guard children.count == 3, !children.contains(victim) else { return false }

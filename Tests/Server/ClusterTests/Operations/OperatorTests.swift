@@ -73,7 +73,7 @@ extension RealProcesses {
                 #expect(status.lines.contains { $0.hasPrefix("n2 ") && $0.contains("no answer") })
                 #expect(status.lines.contains { $0.hasPrefix("n3 ") && $0.contains("ready") }, "\(status.lines)")
                 let dead = try await Executable.run(["drain", "n2"] + config)
-                #expect(dead.exit == .code(1) && dead.lines == ["vencejo: n2 is not reached: n1 has no link to n2"])
+                #expect(dead.exit == .code(1) && dead.lines == ["vencejo: n2 is unreachable: n1 has no link to n2"])
                 let nobody = try await Executable.run(["drain", "n9"] + config)
                 #expect(nobody.exit == .code(64) && nobody.lines[0].contains("which has n1, n2, n3"))
                 for index in [0, 2] { #expect(try await cluster.status(index).drain == nil) }
@@ -183,12 +183,12 @@ extension RealProcesses {
                 }
                 let more =
                     "\n[admin]\nlog_level = \"debug\"\n[drain]\nbudget = \"7s\"\n[limits]\nmax_connections = 99\n"
-                let changed = try await hangUp(text + more, "read again")
+                let changed = try await hangUp(text + more, "certificates were reloaded")
                 #expect(changed?.contains("changed=admin.log_level, drain.budget") == true, "\(changed ?? "nothing")")
                 #expect(changed?.contains("at.next.start=limits.max_connections") == true)
-                let wrong = try await hangUp(text + "\n[drain]\nbudget = \"soon\"\n", "stays as it was")
+                let wrong = try await hangUp(text + "\n[drain]\nbudget = \"soon\"\n", "keeping the old one")
                 #expect(wrong?.contains("drain.budget = \"soon\": must be") == true, "\(wrong ?? "nothing")")
-                let typo = try await hangUp(text + "\n[[[drain]\n", "stays as it was")
+                let typo = try await hangUp(text + "\n[[[drain]\n", "keeping the old one")
                 #expect(typo?.contains(":3: not TOML: too many brackets") == true, "\(typo ?? "nothing")")
                 _ = try await cluster.admin(0).post("/drain")
                 #expect(try await cluster.status(0).drain?.budgetMilliseconds == 7000)
@@ -202,7 +202,7 @@ extension RealProcesses {
                 try cluster.start(0)
                 #expect(try await eventually(within: 30) { cluster.log(0).contains { $0.contains("have met") } })
                 cluster.child(0)?.signal(SIGHUP)
-                #expect(try await eventually(within: 20) { cluster.log(0).contains { $0.contains("read again") } })
+                #expect(try await eventually(within: 20) { cluster.log(0).contains { $0.contains("certificates were reloaded") } })
                 try cluster.start(1)
                 try cluster.start(2)
                 try await cluster.awaitReady()

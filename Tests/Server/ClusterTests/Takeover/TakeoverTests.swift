@@ -30,11 +30,11 @@ extension RealProcesses {
             try await cluster.awaitReady([index])
         }
 
-        /// Asks until the cluster is whole.
+        /// Retries until the cluster is healthy.
         private static func finish(_ cluster: ProcessCluster) async throws -> (exit: ChildProcess.Exit, text: String) {
             var result = try await takeover(cluster, "finish")
             _ = try await eventually(within: 60) {
-                guard result.text.contains("is not whole") else { return true }
+                guard result.text.contains("is not healthy") else { return true }
                 result = try await takeover(cluster, "finish")
                 return false
             }
@@ -113,7 +113,7 @@ extension RealProcesses {
                     positions.append(try #require(receipt.position))
                 }
                 let reader = Task { try await Self.consume(client, upTo: 5, acknowledging: 3) }
-                // The consumer's place begins at the end of the room.
+                // The consumer's cursor starts at the end of the room.
                 try await Task.sleep(for: .milliseconds(500))
                 var last: RoomPosition?
                 for number in 1...5 {
@@ -125,7 +125,7 @@ extension RealProcesses {
                     .position
                 }
                 #expect(try await reader.value == [1, 2, 3, 4, 5])
-                // Places are stored once a second. Offset 3 is the sequence 2 of the stream.
+                // Cursors are stored once a second. Offset 3 is the sequence 2 of the stream.
                 let isStored = try await eventually(within: 5) {
                     let groups = try cluster.redis?.command(["XINFO", "GROUPS", "chat_system:stream:orders"]) ?? ""
                     return groups.contains("consumer:biller") && groups.contains("-2\r\n")
