@@ -13,7 +13,7 @@ enum ImportClock {
 /// Polls the source's replication offset over a separate connection.
 final class ImportProbe {
     private let endpoint: RedisEndpoint
-    private var questions: RedisQuestions?
+    private var client: BlockingRedisClient?
     /// Nil if the source does not report it.
     private(set) var offset: Int64?
 
@@ -21,12 +21,12 @@ final class ImportProbe {
 
     func ask() {
         do throws(ImportSocketError) {
-            if questions == nil { questions = try RedisQuestions(endpoint) }
-            let text = try questions?.ask([["INFO", "replication"].map { Array($0.utf8) }], seconds: 1)[0].text ?? ""
+            if client == nil { client = try BlockingRedisClient(endpoint) }
+            let text = try client?.ask([["INFO", "replication"].map { Array($0.utf8) }], seconds: 1)[0].text ?? ""
             let line = text.split(whereSeparator: \.isNewline).first { $0.hasPrefix("master_repl_offset:") }
             offset = line.flatMap { Int64($0.dropFirst("master_repl_offset:".count)) }
         } catch {
-            questions = nil
+            client = nil
         }
     }
 
@@ -42,7 +42,7 @@ final class ImportReport {
     /// All bytes that the source has sent.
     var bytes = 0
     /// True if a file ends within a command or a transaction.
-    var isCutOff = false
+    var isTruncated = false
     /// After `finish`, whether everything was imported.
     private(set) var isComplete = false
     private let isJSON: Bool
@@ -91,7 +91,7 @@ final class ImportReport {
     /// `missing` is the number of bytes that the source has written since the last imported command.
     func finish(_ snapshot: SnapshotWriter, _ commands: CommandWriter, missing: Int) {
         let refusals = snapshot.refusals.rows + commands.refusals.rows
-        isComplete = missing == 0 && refusals.isEmpty && !isCutOff
+        isComplete = missing == 0 && refusals.isEmpty && !isTruncated
         let seconds = ((ImportClock.now - start) * 10).rounded() / 10
         if isJSON {
             let rows = refusals.map { row in
@@ -110,7 +110,7 @@ final class ImportReport {
             let example = row.example.isEmpty ? "" : ", for example \(row.example)"
             Output.line("not imported: \(row.reason), \(row.count) times\(example)")
         }
-        if isCutOff { Output.line("the file ends within a command or a transaction, which was left out") }
+        if isTruncated { Output.line("the file ends within a command or a transaction, which was left out") }
         if missing > 0 {
             Output.line("the source has written \(missing) bytes since then, which were not imported")
         } else if isComplete {

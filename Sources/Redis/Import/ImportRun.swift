@@ -46,7 +46,7 @@ final class ImportRun {
     private var lanes: [ImportSocket] = []
     private var follower: ImportSocket?
     private var phase = Phase.beginning
-    private var mark: ImportProgress
+    private var progress: ImportProgress
     /// True if the nodes have keys that the next snapshot may not have.
     private var mustClear = false
     /// True if the cluster contains keys that this import has written.
@@ -79,13 +79,13 @@ final class ImportRun {
         self.stop = stop
         self.report = report
         target = try ImportTarget(settings.endpoints)
-        mark = ImportProgress(source: settings.source.name)
-        let found = try target.mark()
+        progress = ImportProgress(source: settings.source.name)
+        let found = try target.storedProgress()
         let count = try target.countKeys()
-        if let found, found.source == mark.source {
-            mark = found
+        if let found, found.source == progress.source {
+            progress = found
             mustClear = true
-            report.note("an import from \(mark.source) was interrupted: resuming")
+            report.note("an import from \(progress.source) was interrupted: resuming")
         } else if found != nil || count > 0 {
             guard settings.replaces else {
                 let what = found.map { "keys of an unfinished import from \($0.source)" } ?? "\(count) keys"
@@ -94,16 +94,16 @@ final class ImportRun {
             mustClear = true
         }
         if mustClear, !settings.source.isServer {
-            report.note("verifying \(mark.source) before deleting any keys")
+            report.note("verifying \(progress.source) before deleting any keys")
             try settings.source.check(limit: settings.limit, stop)
         }
-        (source, reader) = try settings.source.open(from: mark.position, limit: settings.limit)
-        translator = CommandTranslator(holdsExpiries: mark.holdsExpiries, limit: settings.limit)
-        translator.database = mark.database
+        (source, reader) = try settings.source.open(from: progress.position, limit: settings.limit)
+        translator = CommandTranslator(holdsExpiries: progress.holdsExpiries, limit: settings.limit)
+        translator.database = progress.database
         // An interrupted import may have written hash fields with expiries, so assume that it did.
-        translator.hasFieldDeadlines = mark.holdsExpiries
+        translator.hasFieldDeadlines = progress.holdsExpiries
         snapshot = SnapshotWriter(lanes: 0, holdsExpiries: false)
-        commands = CommandWriter(mark: mark)
+        commands = CommandWriter(mark: progress)
         if case .server(let endpoint) = settings.source { probe = ImportProbe(endpoint) }
     }
 
@@ -114,7 +114,7 @@ final class ImportRun {
         while true {
             do throws(ImportFailure) {
                 while try !turn() {}
-                try target.removeMark()
+                try target.removeProgress()
                 probe?.ask()
                 return report.finish(snapshot, commands, missing: missing)
             } catch {
@@ -155,7 +155,7 @@ final class ImportRun {
         }
         // If the source is lost after its snapshot, the snapshot is complete nevertheless.
         let reads = needsInput && !source.isAtEnd && phase != .settling
-        let isReady = reads && source.socket == nil || !needsInput && hasRoom || isReleasing && commands.isAnswered
+        let isReady = reads && source.socket == nil || !needsInput && hasCapacity || isReleasing && commands.isAnswered
         var polled = (lanes + [follower].compactMap { $0 }).map { $0.request(reads: true) }
         if let socket = source.socket { polled.append(socket.request(reads: reads)) }
         poll(&polled, nfds_t(polled.count), isReady ? 0 : 50)
@@ -193,7 +193,7 @@ final class ImportRun {
 
     // MARK: Events
 
-    private var hasRoom: Bool {
+    private var hasCapacity: Bool {
         switch phase {
         case .beginning: true
         case .loading: snapshot.hasRoom
@@ -203,7 +203,7 @@ final class ImportRun {
     }
 
     private func takeEvents() throws(ImportFailure) {
-        while hasRoom {
+        while hasCapacity {
             let event: SourceReader.Event?
             do throws(SourceError) { event = try reader.next() } catch { throw ImportFailure(error) }
             guard let event else {
@@ -250,16 +250,16 @@ final class ImportRun {
         // The next file of an AOF.
         if phase == .following, !settings.source.isServer { return }
         if phase == .loading { try finishLanes() }
-        mark = ImportProgress(source: settings.source.name)
-        mark.holdsExpiries = settings.source.hasCommands
+        progress = ImportProgress(source: settings.source.name)
+        progress.holdsExpiries = settings.source.hasCommands
         if mustClear { try clearTarget() }
-        try target.write(mark)
+        try target.write(progress)
         mustClear = true
         hasWritten = true
-        release = mark.holdsExpiries ? .later : .done
+        release = progress.holdsExpiries ? .later : .done
         follower = nil
-        translator = CommandTranslator(holdsExpiries: mark.holdsExpiries, limit: settings.limit)
-        snapshot = SnapshotWriter(lanes: 4, holdsExpiries: mark.holdsExpiries)
+        translator = CommandTranslator(holdsExpiries: progress.holdsExpiries, limit: settings.limit)
+        snapshot = SnapshotWriter(lanes: 4, holdsExpiries: progress.holdsExpiries)
         lanes = []
         for lane in snapshot.lanes.indices {
             lanes.append(try connect())
@@ -277,9 +277,9 @@ final class ImportRun {
     /// Called when the whole snapshot is stored. From here on, an interrupted import can resume.
     private func beginFollowing() throws(ImportFailure) {
         lanes = []
-        mark.position = reader.position
-        try target.write(mark)
-        commands = CommandWriter(mark: mark)
+        progress.position = reader.position
+        try target.write(progress)
+        commands = CommandWriter(mark: progress)
         try connectFollower()
         phase = .following
         // The writes made during the snapshot have yet to arrive, so restart the idle timer.
@@ -291,7 +291,7 @@ final class ImportRun {
     private func resume() throws(ImportFailure) {
         if phase == .beginning {
             try connectFollower()
-            release = mark.holdsExpiries ? .later : .done
+            release = progress.holdsExpiries ? .later : .done
         }
         hasWritten = true
         phase = .following
@@ -377,7 +377,7 @@ final class ImportRun {
             return false
         }
         guard phase == .following else { throw .source("the file ends too early") }
-        if !reader.isAtBoundary || commands.openCount > 0 { report.isCutOff = true }
+        if !reader.isAtBoundary || commands.openCount > 0 { report.isTruncated = true }
         return commands.isIdle && isReleased
     }
 
@@ -389,7 +389,7 @@ final class ImportRun {
             case .source, .target: throw failure
             case .sourceLost(let reason): try findSource(reason)
             case .targetLost(let reason) where phase == .following: try findTarget(reason)
-            case .targetLost(let reason), .mustBeginAnew(let reason):
+            case .targetLost(let reason), .mustRestart(let reason):
                 failures += 1
                 guard failures < ImportRun.attempts else { throw .target(reason) }
                 report.note("\(reason): restarting the import")
@@ -400,7 +400,7 @@ final class ImportRun {
                 try findSource(nil)
             }
         } catch {
-            leaveNothing()
+            rollBack()
             throw error
         }
     }
@@ -409,7 +409,7 @@ final class ImportRun {
     private func findSource(_ reason: String?) throws(ImportFailure) {
         if let reason { report.note("lost the connection to the source: \(reason)") }
         let isFollowing = phase == .following && reason != nil
-        let position = isFollowing ? reader.position : phase == .beginning && reason != nil ? mark.position : nil
+        let position = isFollowing ? reader.position : phase == .beginning && reason != nil ? progress.position : nil
         let end = ImportClock.now + settings.timeout
         while ImportClock.now < end, stop.count == 0 {
             do throws(ImportFailure) {
@@ -437,10 +437,10 @@ final class ImportRun {
         translator.holdsExpiries = false
         var walk = ExpiryRelease(includesFields: hasFieldDeadlines)
         while try !target.advance(&walk, written: 0) {}
-        mark = commands.mark
-        mark.position = commands.applied
-        mark.holdsExpiries = false
-        try target.write(mark)
+        progress = commands.mark
+        progress.position = commands.applied
+        progress.holdsExpiries = false
+        try target.write(progress)
     }
 
     private func exchangeCommands() throws(ImportFailure) {
@@ -462,12 +462,12 @@ final class ImportRun {
         while true {
             do throws(ImportFailure) {
                 try target.reconnect()
-                let found = try target.mark()
+                let found = try target.storedProgress()
                 guard reason != nil else { return }
                 do throws(TargetFailure) { try commands.reconnect(found: found) } catch { throw ImportFailure(error) }
                 return try connectFollower()
             } catch {
-                if case .mustBeginAnew = error { throw error }
+                if case .mustRestart = error { throw error }
                 guard ImportClock.now < end, stop.count < 2 else { throw error }
                 usleep(500_000)
             }
@@ -482,7 +482,7 @@ final class ImportRun {
     }
 
     /// Rolls back an import that failed before its snapshot was complete.
-    private func leaveNothing() {
+    private func rollBack() {
         guard hasWritten, phase != .following else { return }
         do throws(ImportFailure) {
             if phase == .loading { try finishLanes() }

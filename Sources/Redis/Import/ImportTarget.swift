@@ -4,19 +4,19 @@ import RedisImport
 /// The import's control connection to the cluster, for everything except the keys themselves.
 final class ImportTarget {
     let endpoints: [RedisEndpoint]
-    private var questions: RedisQuestions
+    private var client: BlockingRedisClient
 
     /// Connects to the first node that answers.
     init(_ endpoints: [RedisEndpoint]) throws(ImportFailure) {
         self.endpoints = endpoints
-        questions = try ImportTarget.connect(endpoints)
+        client = try ImportTarget.connect(endpoints)
     }
 
-    private static func connect(_ endpoints: [RedisEndpoint]) throws(ImportFailure) -> RedisQuestions {
+    private static func connect(_ endpoints: [RedisEndpoint]) throws(ImportFailure) -> BlockingRedisClient {
         var reasons: [String] = []
         for endpoint in endpoints {
             do throws(ImportSocketError) {
-                return try RedisQuestions(endpoint)
+                return try BlockingRedisClient(endpoint)
             } catch {
                 reasons.append("\(endpoint.name): \(error)")
             }
@@ -25,9 +25,9 @@ final class ImportTarget {
     }
 
     /// The connected node, which also receives the keys.
-    var endpoint: RedisEndpoint { questions.endpoint }
+    var endpoint: RedisEndpoint { client.endpoint }
 
-    func reconnect() throws(ImportFailure) { questions = try ImportTarget.connect(endpoints) }
+    func reconnect() throws(ImportFailure) { client = try ImportTarget.connect(endpoints) }
 
     func ask(_ words: String...) throws(ImportFailure) -> RESPValue {
         try ask([words.map { Array($0.utf8) }])[0]
@@ -36,7 +36,7 @@ final class ImportTarget {
     private func ask(_ commands: [[[UInt8]]]) throws(ImportFailure) -> [RESPValue] {
         let replies: [RESPValue]
         do throws(ImportSocketError) {
-            replies = try questions.ask(commands)
+            replies = try client.ask(commands)
         } catch {
             throw .targetLost(error.description)
         }
@@ -51,21 +51,21 @@ final class ImportTarget {
 
     /// The number of keys, without the import's own.
     func countKeys() throws(ImportFailure) -> Int {
-        let own = try mark() == nil ? 0 : 1
+        let own = try storedProgress() == nil ? 0 : 1
         let databases = ExpiryRelease.databases(try ask("INFO", "keyspace").text ?? "")
         return databases.reduce(-own) { $0 + $1.keys }
     }
 
-    func mark() throws(ImportFailure) -> ImportProgress? {
+    func storedProgress() throws(ImportFailure) -> ImportProgress? {
         try ask([["SELECT", "0"].map { Array($0.utf8) }, [Array("GET".utf8), ImportProgress.key]])[1].text
             .flatMap { ImportProgress($0) }
     }
 
-    func write(_ mark: ImportProgress) throws(ImportFailure) {
-        _ = try ask([["SELECT", "0"].map { Array($0.utf8) }, mark.command])
+    func write(_ progress: ImportProgress) throws(ImportFailure) {
+        _ = try ask([["SELECT", "0"].map { Array($0.utf8) }, progress.command])
     }
 
-    func removeMark() throws(ImportFailure) {
+    func removeProgress() throws(ImportFailure) {
         _ = try ask([["SELECT", "0"].map { Array($0.utf8) }, [Array("DEL".utf8), ImportProgress.key]])
     }
 
@@ -91,14 +91,14 @@ enum ImportFailure: Error {
     case sourceLost(String)
     case targetLost(String)
     /// Some commands may have taken effect and others not.
-    case mustBeginAnew(String)
+    case mustRestart(String)
 }
 
 extension ImportFailure {
     init(_ failure: TargetFailure) {
         switch failure {
         case .refused(let reason): self = .target(reason)
-        case .interrupted(let reason): self = .mustBeginAnew(reason)
+        case .interrupted(let reason): self = .mustRestart(reason)
         }
     }
 
@@ -122,7 +122,7 @@ extension ImportFailure {
     var reason: String {
         switch self {
         case .source(let text), .target(let text), .sourceLost(let text), .targetLost(let text),
-            .mustBeginAnew(let text):
+            .mustRestart(let text):
             text
         }
     }

@@ -10,9 +10,9 @@ enum ImportUsers {
 
     /// Users of the same name are replaced. The default user is skipped, because the cluster's operator decides what unauthenticated clients may do.
     static func copy(from source: RedisEndpoint, to target: RedisEndpoint) throws(ImportSocketError) -> Outcome {
-        let list = try RedisQuestions(source).ask("ACL", "LIST")
+        let list = try BlockingRedisClient(source).ask("ACL", "LIST")
         if let error = list.errorText { return Outcome(refusals: ["\(source.name): \(error)"]) }
-        let nodes = try RedisQuestions(target)
+        let nodes = try BlockingRedisClient(target)
         var outcome = Outcome()
         for line in list.elements ?? [] {
             // For example `user ann on #5e88… ~shop:* +@read`.

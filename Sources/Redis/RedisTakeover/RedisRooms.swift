@@ -10,8 +10,8 @@ import Rooms
 /// Copies the rooms of Redis mode into the cluster. The cluster reports each room's position, so a pass copies only new messages, no matter which node ran the previous one. Redis is not modified.
 final class RedisRooms {
     /// How many rooms to inspect, and how many to read messages from, in one round trip.
-    private static let listed = 256
-    private static let read = 16
+    private static let roomsPerListing = 256
+    private static let roomsPerRead = 16
     /// The maximum bytes in flight to the log, on top of the clients' own messages.
     private static let window = 1 << 20
 
@@ -91,9 +91,9 @@ final class RedisRooms {
             }
             cursor = next
             keys += (parts[1].elements ?? []).compactMap(\.bytes)
-            while keys.count >= (cursor == "0" ? 1 : RedisRooms.listed) {
-                try await body(Array(keys.suffix(RedisRooms.listed)))
-                keys.removeLast(min(keys.count, RedisRooms.listed))
+            while keys.count >= (cursor == "0" ? 1 : RedisRooms.roomsPerListing) {
+                try await body(Array(keys.suffix(RedisRooms.roomsPerListing)))
+                keys.removeLast(min(keys.count, RedisRooms.roomsPerListing))
             }
         } while cursor != "0"
     }
@@ -110,7 +110,7 @@ final class RedisRooms {
             hasGaps = hasGaps || copies.contains { $0.hasGaps }
             copies.removeAll { $0.isComplete }
             guard !copies.isEmpty else { return }
-            let rows = copies.indices.prefix(RedisRooms.read)
+            let rows = copies.indices.prefix(RedisRooms.roomsPerRead)
             let pages = try await redis.ask(rows.map { copies[$0].nextPage })
             let time = WallClock.now()
             let parts = try rows.flatMap { copies[$0].take(try RedisRooms.checked(pages[$0]), at: time) }

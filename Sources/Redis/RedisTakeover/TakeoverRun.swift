@@ -19,7 +19,7 @@ package final class TakeoverRun: Sendable {
     private let progress = RankedLock(.registry, TakeoverReport(state: .redis))
 
     /// How long nodes may take to leave Redis. Publishes wait meanwhile.
-    private static let leaving = Interval.seconds(3)
+    private static let leaveTimeout = Interval.seconds(3)
     /// A pass that has copied fewer messages has caught up with the publishers.
     private static let fewMessages = 1000
     private static let passesMax = 5
@@ -74,7 +74,7 @@ package final class TakeoverRun: Sendable {
         }
         progress.withLock { $0.state = .paused }
         do {
-            try await awaitUsers(until: MonotonicClock.now() + TakeoverRun.leaving)
+            try await awaitUsers(until: MonotonicClock.now() + TakeoverRun.leaveTimeout)
             _ = try await rooms.copy()
             try await change { record in
                 guard record.pause == pause else { throw TakeoverRefusal("the last copy took too long: try again") }

@@ -72,14 +72,14 @@ package struct AdminClient: Equatable, Sendable, CustomStringConvertible {
         if response.status == 200 { return response.body }
         throw Refusal(
             description: AdminRefusal(json: response.body)?.error ?? "\(response.status) \(response.text)",
-            mayAskOthers: response.status == 503
+            isRetryableElsewhere: response.status == 503
         )
     }
 
     package struct Refusal: Error, CustomStringConvertible {
         package let description: String
         /// True if this node cannot carry out the command, but another one may.
-        package var mayAskOthers = false
+        package var isRetryableElsewhere = false
     }
 
     /// Returns the node's view of itself and of the cluster.

@@ -9,16 +9,16 @@ import Primitives
 /// be reached directly is asked through another one, over the mesh.
 package struct ClusterAdmin: Sendable {
     /// A node whose admin port can be reached from here.
-    package struct Door: Sendable {
+    package struct Endpoint: Sendable {
         package var client: AdminClient
         package var report: StatusReport
         /// True if the node forwards requests and names the node that answered. Versions before feature level 2 do neither.
-        var passesOn: Bool
+        var forwardsRequests: Bool
         package var name: String { report.node }
 
         /// True if other members can be asked through this one.
-        var leadsToOthers: Bool {
-            passesOn && report.mode == "cluster" && report.ready && report.featureLevel ?? 1 >= 2
+        var canReachPeers: Bool {
+            forwardsRequests && report.mode == "cluster" && report.ready && report.featureLevel ?? 1 >= 2
         }
     }
 
@@ -43,7 +43,7 @@ package struct ClusterAdmin: Sendable {
     struct Unreachable: Error, CustomStringConvertible { let description: String }
 
     package let configuration: ClusterConfiguration
-    package private(set) var doors: [Door] = []
+    package private(set) var endpoints: [Endpoint] = []
     /// Admin addresses in the file at which no node answers, with the reasons.
     private var silent: [(client: AdminClient, reason: String)] = []
 
@@ -65,19 +65,19 @@ package struct ClusterAdmin: Sendable {
         {
             clients.append(client)
         }
-        await withTaskGroup(of: (Int, Result<Door, any Error>)?.self) { group in
+        await withTaskGroup(of: (Int, Result<Endpoint, any Error>)?.self) { group in
             for (index, client) in clients.enumerated() {
                 group.addTask {
                     do {
                         let response = try await client.get("/status", timeout: timeout)
                         let report = try AdminClient.status(in: response)
-                        return (index, .success(Door(client: client, report: report, passesOn: response.node != nil)))
+                        return (index, .success(Endpoint(client: client, report: report, forwardsRequests: response.node != nil)))
                     } catch {
                         return (index, .failure(error))
                     }
                 }
             }
-            var found: [(place: Int, door: Door)] = []
+            var found: [(index: Int, endpoint: Endpoint)] = []
             var unanswered = clients.count
             while let answer = await group.next() {
                 guard let (index, result) = answer else {
@@ -86,9 +86,9 @@ package struct ClusterAdmin: Sendable {
                 }
                 unanswered -= 1
                 switch result {
-                case .success(let door):
-                    found.append((index, door))
-                    guard door.leadsToOthers else { break }
+                case .success(let endpoint):
+                    found.append((index, endpoint))
+                    guard endpoint.canReachPeers else { break }
                     group.addTask {
                         try? await Task.sleep(for: grace)
                         return nil
@@ -96,11 +96,11 @@ package struct ClusterAdmin: Sendable {
                 case .failure(is CancellationError): cluster.silent.append((clients[index], AdminClient.silence))
                 case .failure(let error): cluster.silent.append((clients[index], AdminClient.explain(error)))
                 }
-                if unanswered == 0 || wanted != nil && found.last?.door.name == wanted { group.cancelAll() }
+                if unanswered == 0 || wanted != nil && found.last?.endpoint.name == wanted { group.cancelAll() }
             }
-            for (_, door) in found.sorted(by: { $0.place < $1.place })
-            where !cluster.doors.contains(where: { $0.name == door.name }) {
-                cluster.doors.append(door)
+            for (_, endpoint) in found.sorted(by: { $0.index < $1.index })
+            where !cluster.endpoints.contains(where: { $0.name == endpoint.name }) {
+                cluster.endpoints.append(endpoint)
             }
         }
         return cluster
@@ -125,7 +125,7 @@ package struct ClusterAdmin: Sendable {
 
     /// The report of the best-informed node. Nil if no node of a cluster answers.
     private var best: StatusReport? {
-        doors.map(\.report).filter { $0.mode == "cluster" && !$0.nodes.isEmpty }.max { one, other in
+        endpoints.map(\.report).filter { $0.mode == "cluster" && !$0.nodes.isEmpty }.max { one, other in
             func rank(_ report: StatusReport) -> (Int, UInt64, Int) {
                 (report.ready ? 1 : 0, report.placementEpoch, report.controlLeader == report.node ? 1 : 0)
             }
@@ -139,10 +139,10 @@ package struct ClusterAdmin: Sendable {
     package var nodes: [ClusterConfiguration.Node] {
         guard let best else { return configuration.nodes }
         var known = best.nodes
-        for report in doors.map(\.report) where !known.contains(where: { $0.name == report.node }) {
+        for report in endpoints.map(\.report) where !known.contains(where: { $0.name == report.node }) {
             if let own = report.nodes.first(where: { $0.name == report.node }) { known.append(own) }
         }
-        let answering = doors.map(\.name)
+        let answering = endpoints.map(\.name)
         let listed = configuration.nodes.filter { node in
             answering.contains(node.id) || known.contains { $0.name == node.id }
         }
@@ -171,28 +171,28 @@ package struct ClusterAdmin: Sendable {
             try await client.send(method, path, json: json, timeout: timeout)
         }
         let named = "/nodes/\(name)\(path)"
-        if let door = doors.first(where: { $0.name == name }) {
-            guard door.passesOn else { return try await ask(door.client, path, timeout) }
-            let response = try await ask(door.client, named, timeout)
+        if let endpoint = endpoints.first(where: { $0.name == name }) {
+            guard endpoint.forwardsRequests else { return try await ask(endpoint.client, path, timeout) }
+            let response = try await ask(endpoint.client, named, timeout)
             if response.node == name { return response }
-            throw Unreachable(description: "\(door.client) is not \(name) any more")
+            throw Unreachable(description: "\(endpoint.client) is not \(name) any more")
         }
         var reasons: [String] = []
-        for door in doors where door.passesOn {
+        for endpoint in endpoints where endpoint.forwardsRequests {
             do {
                 let limit = method == "GET" ? timeout : ClusterAdmin.commandTimeout
-                let response = try await ask(door.client, named, limit)
+                let response = try await ask(endpoint.client, named, limit)
                 if response.node == name { return response }
-                reasons.append(AdminRefusal(json: response.body)?.error ?? "\(door.name) says \(response.status)")
+                reasons.append(AdminRefusal(json: response.body)?.error ?? "\(endpoint.name) says \(response.status)")
                 // That node has a link but did not answer. Other nodes would wait as long, and a change may have been
                 // made.
                 if response.status == 504 { break }
             } catch {
-                reasons.append("\(door.name): \(AdminClient.explain(error))")
+                reasons.append("\(endpoint.name): \(AdminClient.explain(error))")
             }
         }
-        let told = configuration.node(id: name) == nil ? best?.nodes.first { $0.name == name }?.admin : nil
-        if let client = told.flatMap(AdminClient.init(address:)) {
+        let reported = configuration.node(id: name) == nil ? best?.nodes.first { $0.name == name }?.admin : nil
+        if let client = reported.flatMap(AdminClient.init(address:)) {
             // An older version reported this address, and another node may be listening there. Check the name first.
             if let report = try? await client.status(timeout: timeout), report.node == name {
                 return try await ask(client, path, timeout)
@@ -218,10 +218,10 @@ package struct ClusterAdmin: Sendable {
         }
         if !reasons.isEmpty {
             parts += reasons.prefix(1)
-        } else if let door = doors.first(where: { $0.client == own }) ?? doors.first {
+        } else if let endpoint = endpoints.first(where: { $0.client == own }) ?? endpoints.first {
             parts.append(
-                "\(door.client) is \(door.name), whose version is too old to forward this: run the command on the "
-                    + "machine of \(name), or upgrade \(door.name)"
+                "\(endpoint.client) is \(endpoint.name), whose version is too old to forward this: run the command on the "
+                    + "machine of \(name), or upgrade \(endpoint.name)"
             )
         } else if own == nil {
             parts.append("its admin_port is 0 or not known, and no other node answers")
@@ -234,8 +234,8 @@ package struct ClusterAdmin: Sendable {
     /// Returns every node's report about itself, or the reason why there is none.
     package func survey(timeout: Interval = .seconds(3)) async -> [Answer] {
         await each { node in
-            if let door = doors.first(where: { $0.name == node.id }) {
-                return Answer(node: node, report: door.report)
+            if let endpoint = endpoints.first(where: { $0.name == node.id }) {
+                return Answer(node: node, report: endpoint.report)
             }
             do {
                 return Answer(node: node, report: try await status(of: node.id, timeout: timeout))

@@ -11,19 +11,19 @@ enum AnyNode {
     static func send(_ method: String, _ path: String, _ options: ConfigurationOptions) async throws -> [UInt8] {
         let cluster = await ClusterAdmin.open(try options.load())
         var failures: [String] = []
-        for door in cluster.doors {
+        for endpoint in cluster.endpoints {
             do {
-                return try await door.client.body(of: method, path, timeout: .seconds(12))
-            } catch let refusal as AdminClient.Refusal where !refusal.mayAskOthers {
+                return try await endpoint.client.body(of: method, path, timeout: .seconds(12))
+            } catch let refusal as AdminClient.Refusal where !refusal.isRetryableElsewhere {
                 Output.error("vencejo: \(refusal)")
                 throw ExitCode.failure
             } catch {
-                failures.append("\(door.name): \(AdminClient.explain(error))")
+                failures.append("\(endpoint.name): \(AdminClient.explain(error))")
             }
         }
-        if cluster.doors.isEmpty { failures = await cluster.survey().map { "\($0.node.id): \($0.reason)" } }
+        if cluster.endpoints.isEmpty { failures = await cluster.survey().map { "\($0.node.id): \($0.reason)" } }
         Output.error("vencejo: the request failed on every node: \(failures.joined(separator: "; "))")
-        if cluster.doors.isEmpty, let advice = ClusterAdmin.advice(cluster.configuration, failures) {
+        if cluster.endpoints.isEmpty, let advice = ClusterAdmin.advice(cluster.configuration, failures) {
             Output.error(advice)
         }
         throw ExitCode.failure

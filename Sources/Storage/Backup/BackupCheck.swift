@@ -13,12 +13,12 @@ package struct BackupCheck {
     package func run(keys: BackupKeys) throws {
         if file != "-", let directory = BackupDirectory(file, keys) { return try check(directory) }
         let backup = try keys.read(file, "check")
-        tell(backup, as: file == "-" ? "standard input" : file)
+        printResult(backup, as: file == "-" ? "standard input" : file)
         let condition = backup.header.since == nil ? "It" : "With the backups before it, which were not checked, it"
         Output.line("\(condition) restores \(BackupCheck.moments(of: [backup])).")
     }
 
-    private func tell(_ backup: VerifiedBackup, as name: String) {
+    private func printResult(_ backup: VerifiedBackup, as name: String) {
         let header = backup.header
         Output.line(
             "\(name) is good: \(header.cut.cluster) as of \(UTCText.of(header.cut.time)), \(header.cut.groups.count) "
@@ -34,7 +34,7 @@ package struct BackupCheck {
         for chain in catalog.chains.sorted(by: { $0[0].name < $1[0].name }) {
             let hasBase = chain[0].header.since == nil
             let good = chain.prefix { hasBase && directory.verify($0) != nil }.compactMap(directory.verify)
-            for (backup, row) in zip(good, chain) { tell(backup, as: row.name) }
+            for (backup, row) in zip(good, chain) { printResult(backup, as: row.name) }
             if let last = good.last {
                 let cluster = last.header.clusterID.map { "of cluster \($0)" } ?? "without a cluster id"
                 Output.line("This chain \(cluster) restores \(BackupCheck.moments(of: good)).")
@@ -65,12 +65,12 @@ package struct BackupCheck {
                 ranges.append((max(backup.earliest, backup.header.sinceTime ?? 0), end))
             }
         }
-        let texts = ranges.map { range in
+        let strings = ranges.map { range in
             let (from, to) = (min(range.from, .max - 999) + 999, UTCText.of(range.to))
             if range.from == 0 { return "every moment from the backup before it to \(to)" }
             guard from / 1000 <= range.to / 1000 else { return "the moment of the backup at \(to)" }
             return "every moment from \(UTCText.of(from)) to \(to)"
         }
-        return texts.joined(separator: ", and ")
+        return strings.joined(separator: ", and ")
     }
 }

@@ -133,7 +133,7 @@ final class BackupDirectory {
     }
 
     /// Deletes the backups that are no longer kept. Returns false if one cannot be deleted.
-    func thin(_ retention: BackupRetention, latest header: BackupHeader) throws -> Bool {
+    func prune(_ retention: BackupRetention, latest header: BackupHeader) throws -> Bool {
         let catalog = try catalog()
         guard let latest = catalog.rows.first(where: { $0.header.id == header.id }), verify(latest) != nil else {
             throw BackupFailure("the new backup cannot be read back from \(path): check its disk")

@@ -100,15 +100,15 @@ package struct BackupJob {
             if let path, directory == nil, path.split(separator: "/").last?.contains(".") == false {
                 Output.error("vencejo: note: there was no directory \(path), so the backup is a file of that name")
             }
-            var isThinned = true
+            var isPruned = true
             if let directory, keep != nil || keepDaily != nil {
                 let retention = BackupRetention(newest: keep ?? 1, days: keepDaily ?? 0)
-                isThinned = try directory.thin(retention, latest: outcome.header)
+                isPruned = try directory.prune(retention, latest: outcome.header)
             }
             let isNoted = metrics?.noteSuccess(BackupJob.figures(of: outcome)) ?? true
             // The backup is good, but the disk will fill up.
-            if !isThinned { metrics?.noteFailure() }
-            return isNoted && isThinned
+            if !isPruned { metrics?.noteFailure() }
+            return isNoted && isPruned
         } catch {
             Output.error("vencejo: no backup: \(AdminClient.explain(error))")
             metrics?.noteFailure()

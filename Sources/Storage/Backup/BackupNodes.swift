@@ -9,7 +9,7 @@ import Primitives
 /// The requests of a backup to the nodes of one cluster. `NodeBackup` answers them.
 package struct BackupNodes: Sendable {
     /// A file of one node's replica cannot be used.
-    struct BadCopy: Error, CustomStringConvertible {
+    struct BadReplica: Error, CustomStringConvertible {
         var node: String
         /// Nil if the node does not answer, so that none of its files can be used.
         var file: (group: GroupID, name: String)?
@@ -27,8 +27,8 @@ package struct BackupNodes: Sendable {
 
     init(_ configuration: ClusterConfiguration) async throws {
         let cluster = await ClusterAdmin.open(configuration)
-        guard !cluster.doors.isEmpty else { throw await BackupNodes.silence(of: cluster) }
-        let ids = Set(cluster.doors.compactMap(\.report.clusterID)).sorted()
+        guard !cluster.endpoints.isEmpty else { throw await BackupNodes.silence(of: cluster) }
+        let ids = Set(cluster.endpoints.compactMap(\.report.clusterID)).sorted()
         guard let id = ids.first else {
             guard configuration.mode != .redis else { throw BackupFailure("nodes in Redis mode keep no data") }
             throw BackupFailure("no node knows its cluster's id: the cluster has not formed, or is older than 0.3.0")
@@ -61,23 +61,23 @@ package struct BackupNodes: Sendable {
 
     func cut() async throws -> ClusterCut {
         var reasons: [String] = []
-        for door in cluster.doors where door.report.clusterID == clusterID {
+        for endpoint in cluster.endpoints where endpoint.report.clusterID == clusterID {
             let response: HTTPExchange.Response
             do {
-                response = try await request("cut", to: door.name)
+                response = try await request("cut", to: endpoint.name)
             } catch {
-                reasons.append("\(door.name): \(AdminClient.explain(error))")
+                reasons.append("\(endpoint.name): \(AdminClient.explain(error))")
                 continue
             }
             if response.status == 200 { return try ClusterCut(decoding: response.body) }
-            reasons.append("\(door.name): \(BackupNodes.reason(response))")
+            reasons.append("\(endpoint.name): \(BackupNodes.reason(response))")
             // Another node would say the same.
             if response.status != 503 { break }
         }
         throw BackupFailure(reasons.joined(separator: "; "))
     }
 
-    private func isDirect(_ node: String) -> Bool { cluster.doors.contains { $0.name == node } }
+    private func isDirect(_ node: String) -> Bool { cluster.endpoints.contains { $0.name == node } }
 
     /// Orders the nodes by preference: directly reachable ones first, and among those the ones that lead the fewest groups.
     func preferred(for cut: ClusterCut) -> [String] {
@@ -87,7 +87,7 @@ package struct BackupNodes: Sendable {
     }
 
     /// - Parameter isIncrement: includes the log that the node only holds for backups.
-    func checkpoint(of node: String, _ id: UInt64, isIncrement: Bool) async -> Result<BackupPlan.Source, BadCopy> {
+    func checkpoint(of node: String, _ id: UInt64, isIncrement: Bool) async -> Result<BackupPlan.Source, BadReplica> {
         do {
             // Give followers time to learn that the cut is committed.
             try await Task.sleep(for: .milliseconds(200))
@@ -105,7 +105,7 @@ package struct BackupNodes: Sendable {
             }
             throw BackupFailure("its checkpoint has taken more than a minute")
         } catch {
-            return .failure(BadCopy(node: node, reason: AdminClient.explain(error)))
+            return .failure(BadReplica(node: node, reason: AdminClient.explain(error)))
         }
     }
 
@@ -119,7 +119,7 @@ package struct BackupNodes: Sendable {
         }
     }
 
-    /// Reads a file of a checkpoint and verifies its blocks. Throws `BadCopy` if the node or its file is at fault.
+    /// Reads a file of a checkpoint and verifies its blocks. Throws `BadReplica` if the node or its file is at fault.
     ///
     /// - Returns: the entry at the part's cut, if the file has it.
     @discardableResult
@@ -143,7 +143,7 @@ package struct BackupNodes: Sendable {
             }
             try verifier.endFile()
         } catch let damage as BackupDamage {
-            throw BadCopy(node: part.node, file: (part.content.cut.group, file.name), reason: "\(damage)")
+            throw BadReplica(node: part.node, file: (part.content.cut.group, file.name), reason: "\(damage)")
         }
         return verifier.lastEntry
     }
@@ -154,7 +154,7 @@ package struct BackupNodes: Sendable {
         let target =
             "read?id=\(id)&group=\(group.rawValue)&incarnation=\(part.content.incarnation)&file=\(file.name)"
             + "&offset=\(offset)"
-        var failure = BadCopy(node: part.node, reason: "")
+        var failure = BadReplica(node: part.node, reason: "")
         for _ in 0..<3 {
             do {
                 let response = try await request(target, "GET", to: part.node)
@@ -163,7 +163,7 @@ package struct BackupNodes: Sendable {
                 failure.file = isRead || response.status == 500 ? (group, file.name) : nil
                 failure.reason = isRead ? "\(file.name) of \(group) has the wrong size" : BackupNodes.reason(response)
             } catch {
-                failure = BadCopy(node: part.node, reason: AdminClient.explain(error))
+                failure = BadReplica(node: part.node, reason: AdminClient.explain(error))
             }
             try await Task.sleep(for: .milliseconds(200))
         }

@@ -67,9 +67,9 @@ struct BackupRun {
                     let seconds = (MonotonicClock.now() - began).seconds
                     return Outcome(header: header, files: files, bytes: plan.bytes, seconds: seconds)
                 }
-            } catch let bad as BackupNodes.BadCopy where !isStream {
+            } catch let bad as BackupNodes.BadReplica where !isStream {
                 await interruption.awaitExit()
-                passOver(bad)
+                skip(bad)
             } catch {
                 await nodes.close(id)
                 throw error
@@ -92,7 +92,7 @@ struct BackupRun {
         )
     }
 
-    private mutating func passOver(_ bad: BackupNodes.BadCopy) {
+    private mutating func skip(_ bad: BackupNodes.BadReplica) {
         if let file = bad.file { damaged.insert(BackupPlan.Copy(node: bad.node, group: file.group, file: file.name)) }
         guard !faults.contains(bad.description) else { return }
         faults.append(bad.description)
@@ -106,13 +106,13 @@ struct BackupRun {
         var waiting = nodes.preferred(for: cut)[...]
         var sources: [BackupPlan.Source] = []
         var intact: Set<BackupPlan.Copy> = []
-        var together = 1
+        var batchSize = 1
         while true {
             let plan = BackupPlan(cut, since: last?.header.cut.groups ?? [], from: sources, without: damaged)
             if !waiting.isEmpty, !plan.missing.isEmpty || last != nil && !plan.wholePartitions.isEmpty {
-                sources += await checkpoints(of: waiting.prefix(together), id)
-                waiting = waiting.dropFirst(together)
-                together *= 2
+                sources += await checkpoints(of: waiting.prefix(batchSize), id)
+                waiting = waiting.dropFirst(batchSize)
+                batchSize *= 2
                 continue
             }
             guard plan.missing.isEmpty else { return plan }
@@ -128,9 +128,9 @@ struct BackupRun {
                     }
                 }
                 return plan
-            } catch let bad as BackupNodes.BadCopy {
+            } catch let bad as BackupNodes.BadReplica {
                 await interruption.awaitExit()
-                passOver(bad)
+                skip(bad)
                 if bad.file == nil { sources.removeAll { $0.node == bad.node } }
             }
         }
@@ -142,7 +142,7 @@ struct BackupRun {
         for task in names.map({ name in Task { await nodes.checkpoint(of: name, id, isIncrement: isIncrement) } }) {
             switch await task.value {
             case .success(let source): sources.append(source)
-            case .failure(let bad): passOver(bad)
+            case .failure(let bad): skip(bad)
             }
         }
         return sources
@@ -154,11 +154,11 @@ struct BackupRun {
         _ sources: [BackupPlan.Source],
         _ id: UInt64
     ) async throws -> Bool {
-        guard last.header.clusterID ?? nodes.clusterID == nodes.clusterID, let mark = last.mark,
+        guard last.header.clusterID ?? nodes.clusterID == nodes.clusterID, let barrier = last.barrier,
             let end = last.header.cut[.control],
             let part = BackupPlan.segment(with: end, from: sources, without: damaged)
         else { return false }
-        return try await nodes.read(part.content.files[0], of: part, id) == mark
+        return try await nodes.read(part.content.files[0], of: part, id) == barrier
     }
 
     // MARK: Writing

@@ -8,7 +8,7 @@ package struct VerifiedBackup: Sendable {
     package var files: Int
     package var bytes: Int
     /// The control group's entry at the cut. Only a cluster with the same history has it, too.
-    package var mark: Entry?
+    package var barrier: Entry?
     /// The earliest point in time that can be restored. 0 for an incremental backup that has the whole log since its predecessor.
     package var earliest: Timestamp
 }
@@ -23,7 +23,7 @@ package final class BackupVerifier {
     private var group: GroupVerifier?
     private var file: LogFile?
     private var read = BackupManifest()
-    private var mark: Entry?
+    private var barrier: Entry?
     private var snapshotTimes: [Timestamp] = []
     private var firstTimes: [Timestamp] = []
 
@@ -68,7 +68,7 @@ package final class BackupVerifier {
             header: header,
             files: read.files.count,
             bytes: read.bytes,
-            mark: mark,
+            barrier: barrier,
             earliest: earliest
         )
     }
@@ -82,7 +82,7 @@ package final class BackupVerifier {
     private func endGroup() throws {
         try endFile()
         guard let group = group.take() else { return }
-        if cuts.last?.group == .control { mark = group.lastEntry }
+        if cuts.last?.group == .control { barrier = group.lastEntry }
         if let time = group.snapshotTime { snapshotTimes.append(time) }
         if let time = group.firstTime { firstTimes.append(time) }
     }

@@ -54,7 +54,7 @@ package final class HeldLog: Sendable {
         }
     }
 
-    func trim(_ copy: inout Checkpoint.Group) { hold.withLock { $0.trim(&copy) } }
+    func trim(_ replica: inout Checkpoint.Group) { hold.withLock { $0.trim(&replica) } }
 
     /// Once a second, drops what no backup needs any more, and what exceeds the budget.
     package func tick(_ now: Instant, freeBytes: @autoclosure () -> UInt64) {

@@ -26,11 +26,11 @@ package final class NodeBackup: Sendable {
     }
 
     /// The maximum number of checkpoints. Each keeps files on the disk that the log no longer needs.
-    private static let most = 2
+    private static let maxCheckpoints = 2
     /// A checkpoint that nobody has read for this long is removed.
     private static let timeout = Interval.seconds(120)
     /// How long to wait for another node during a cut.
-    private static let stepTime = Interval.milliseconds(200)
+    private static let stepTimeout = Interval.milliseconds(200)
     /// The first feature level that supports these requests and the control group's barrier entry.
     private static let featureLevel: UInt16 = FeatureLevel.backup
 
@@ -188,7 +188,7 @@ package final class NodeBackup: Sendable {
                 group.addTask { [self] in
                     if name == node.own.id { return (name, try? await answer(operation, ["id": "\(id)"]).get()) }
                     let request = AdminRequest(isPost: true, target: "/backup/\(operation)?id=\(id)")
-                    return (name, await node.send(request, to: name, timeout: NodeBackup.stepTime))
+                    return (name, await node.send(request, to: name, timeout: NodeBackup.stepTimeout))
                 }
             }
             var answers: [(node: String, body: [UInt8])] = []
@@ -208,7 +208,7 @@ package final class NodeBackup: Sendable {
         }
         let step = held.withLock { held -> Step in
             guard let known = held[id] else {
-                guard held.count < NodeBackup.most else { return .full }
+                guard held.count < NodeBackup.maxCheckpoints else { return .full }
                 held[id] = Held()
                 return .begin
             }
@@ -216,7 +216,7 @@ package final class NodeBackup: Sendable {
             return known.checkpoint.map { .done($0) } ?? .wait
         }
         switch step {
-        case .full: return refuse(409, "\(NodeBackup.most) backups are already in progress")
+        case .full: return refuse(409, "\(NodeBackup.maxCheckpoints) backups are already in progress")
         case .begin:
             Task { await make(id, withHeldLog: withHeldLog) }
             return refuse(503, "the checkpoint is being created")

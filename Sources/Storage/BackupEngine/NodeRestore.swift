@@ -36,11 +36,11 @@ package final class NodeRestore {
         package var id: UInt64
         /// The identity of the new cluster.
         package var identity: String
-        package var stock: Stock
+        package var contents: Contents
     }
 
     /// The state that results from replaying the logs of a backup.
-    package struct Stock: Sendable {
+    package struct Contents: Sendable {
         /// The retained messages of each room.
         package var rooms: [(name: RoomName, head: RoomHead)] = []
         package var keys = 0
@@ -201,9 +201,9 @@ package final class NodeRestore {
         let logs = RestoredLogs(store, last.cut)
         var hasOlder = false
         for cut in last.cut.groups {
-            for (place, part) in (parts[cut.group] ?? []).enumerated() {
+            for (index, part) in (parts[cut.group] ?? []).enumerated() {
                 let (content, folder) = (part.content, staging(part.backup))
-                if place == 0 {
+                if index == 0 {
                     try store.adopt(group: cut.group, incarnation: content.incarnation, from: folder)
                 } else if let after = content.after, after.index < content.cut.index {
                     try store.append(
@@ -224,8 +224,8 @@ package final class NodeRestore {
         if let until, !hasOlder {
             throw RestoreRefusal("nothing in this backup is from before \(UTCText.of(until))")
         }
-        var stock = try stock(of: logs, in: store)
-        let identity = try begin(store, last.cut, counting: &stock)
+        var contents = try contents(of: logs, in: store)
+        let identity = try begin(store, last.cut, counting: &contents)
         try store.close()
         try target.finish()
         return Report(
@@ -237,13 +237,13 @@ package final class NodeRestore {
             recordsTime: last.cut.time,
             id: last.id,
             identity: identity,
-            stock: stock
+            contents: contents
         )
     }
 
     /// Adds the entries with which the new cluster begins, and the files that make the directory a node's. Returns the
     /// cluster's identity.
-    private func begin(_ store: LogStore<PosixDisk>, _ cut: ClusterCut, counting stock: inout Stock) throws -> String {
+    private func begin(_ store: LogStore<PosixDisk>, _ cut: ClusterCut, counting contents: inout Contents) throws -> String {
         let node = try target.member(in: store)
         let controlEnd = ends[.control] ?? 0
         let snapshot = try store.newestSnapshot(group: .control)
@@ -260,7 +260,7 @@ package final class NodeRestore {
             node: node,
             time: WallClock.now()
         )
-        stock.inventory.add(records: cluster.control.records)
+        contents.inventory.add(records: cluster.control.records)
         var random = Xoshiro256(seed: try SecureRandom.number())
         var items: [LogItem] = []
         for (group, end) in ends.sorted(by: { $0.key < $1.key }) {
@@ -275,25 +275,25 @@ package final class NodeRestore {
     // MARK: Contents
 
     /// Applies all logs, to see what is in them. The node will do so again when it starts.
-    private func stock(of logs: RestoredLogs, in store: LogStore<PosixDisk>) throws -> Stock {
-        var stock = Stock()
+    private func contents(of logs: RestoredLogs, in store: LogStore<PosixDisk>) throws -> Contents {
+        var contents = Contents()
         for (group, end) in ends.sorted(by: { $0.key < $1.key }) {
             guard let partition = group.partition else { continue }
             let state = try logs.state(of: partition, upTo: end)
-            stock.inventory.add(state)
+            contents.inventory.add(state)
             switch state {
             case .rooms(let rooms):
-                stock.rooms += rooms.roomNames.map { ($0, rooms.head(of: $0)) }
-                if rooms.logFloor < store.retained(group: group).firstIndex { stock.incomplete.append(group) }
+                contents.rooms += rooms.roomNames.map { ($0, rooms.head(of: $0)) }
+                if rooms.logFloor < store.retained(group: group).firstIndex { contents.incomplete.append(group) }
             case .keys(let keys):
                 for database in 0..<Keyspace.databaseCount {
-                    stock.keys += keys.keyspace.keyCount(database)
-                    stock.expiringKeys += keys.keyspace.expiringCount(database)
+                    contents.keys += keys.keyspace.keyCount(database)
+                    contents.expiringKeys += keys.keyspace.expiringCount(database)
                 }
             }
         }
-        stock.rooms.sort { RoomName.precedes($0.name, $1.name) }
-        return stock
+        contents.rooms.sort { RoomName.precedes($0.name, $1.name) }
+        return contents
     }
 
     /// Visits the rooms as of the restored point in time. Call this after `finish`, and before a node is started.

@@ -95,12 +95,12 @@ package struct LogHold: Sendable {
     }
 
     /// Removes from a checkpoint the segments that were only held at the last cut. A full backup needs none of them.
-    package func trim(_ copy: inout Checkpoint.Group) {
-        guard let below = wantedAtCut[copy.group],
-            let first = copy.files.first(where: { $0.kind == .segment && $0.last >= below })?.first
+    package func trim(_ replica: inout Checkpoint.Group) {
+        guard let below = wantedAtCut[replica.group],
+            let first = replica.files.first(where: { $0.kind == .segment && $0.last >= below })?.first
         else { return }
-        copy.files.removeAll { $0.kind == .segment && $0.last < below }
-        copy.first = max(copy.first, first)
+        replica.files.removeAll { $0.kind == .segment && $0.last < below }
+        replica.first = max(replica.first, first)
     }
 
     /// A clock that is set back must not hold the log for ever.

@@ -8,7 +8,7 @@ import RESP
 struct KeyRestore: Sendable {
     private static let databases = 16
     /// Keys per read. The batch is small, because their sizes are not known in advance.
-    private static let together = 32
+    private static let batchSize = 32
     /// The limits of one write. It is large, because each write waits for a quorum's disks regardless of its size.
     private static let writtenKeys = 1000
     private static let writtenBytes = 1 << 20
@@ -33,16 +33,16 @@ struct KeyRestore: Sendable {
         }
     }
 
-    private func connect() throws(ImportSocketError) -> RedisQuestions {
+    private func connect() throws(ImportSocketError) -> BlockingRedisClient {
         var failure = ImportSocketError(description: "no node has a resp_port")
         for target in targets {
-            do throws(ImportSocketError) { return try RedisQuestions(target) } catch { failure = error }
+            do throws(ImportSocketError) { return try BlockingRedisClient(target) } catch { failure = error }
         }
         throw failure
     }
 
     private func copy() throws(ImportSocketError) -> RestoreCounts {
-        let (from, to) = (try RedisQuestions(source), try connect())
+        let (from, to) = (try BlockingRedisClient(source), try connect())
         var outcome = RestoreCounts()
         for database in 0..<KeyRestore.databases {
             for side in [from, to] {
@@ -61,8 +61,8 @@ struct KeyRestore: Sendable {
                 while !keys.isEmpty {
                     var (commands, bytes) = ([[[UInt8]]](), 0)
                     while !keys.isEmpty, commands.count < KeyRestore.writtenKeys, bytes < KeyRestore.writtenBytes {
-                        let more = try read(Array(keys.prefix(KeyRestore.together)), from)
-                        keys = keys.dropFirst(KeyRestore.together)
+                        let more = try read(Array(keys.prefix(KeyRestore.batchSize)), from)
+                        keys = keys.dropFirst(KeyRestore.batchSize)
                         commands += more
                         bytes += more.joined().reduce(0) { $0 + $1.count }
                     }
@@ -74,8 +74,8 @@ struct KeyRestore: Sendable {
     }
 
     /// Returns the RESTORE commands for these keys.
-    private func read(_ keys: [[UInt8]], _ from: RedisQuestions) throws(ImportSocketError) -> [[[UInt8]]] {
-        func words(_ texts: String...) -> [[UInt8]] { texts.map { Array($0.utf8) } }
+    private func read(_ keys: [[UInt8]], _ from: BlockingRedisClient) throws(ImportSocketError) -> [[[UInt8]]] {
+        func words(_ strings: String...) -> [[UInt8]] { strings.map { Array($0.utf8) } }
         let values = try from.ask(keys.flatMap { [words("DUMP") + [$0], words("PEXPIRETIME") + [$0]] })
         var commands: [[[UInt8]]] = []
         for (row, key) in keys.enumerated() {
@@ -90,7 +90,7 @@ struct KeyRestore: Sendable {
         return commands
     }
 
-    private func write(_ commands: [[[UInt8]]], _ to: RedisQuestions, _ outcome: inout RestoreCounts)
+    private func write(_ commands: [[[UInt8]]], _ to: BlockingRedisClient, _ outcome: inout RestoreCounts)
         throws(ImportSocketError)
     {
         guard !commands.isEmpty else { return }

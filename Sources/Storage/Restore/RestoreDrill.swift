@@ -35,25 +35,25 @@ struct RestoreDrill {
     private static let samples = 100
 
     let node: RestoredNode
-    let stock: NodeRestore.Stock
+    let contents: NodeRestore.Contents
 
     func run() async throws -> Outcome {
         var outcome = Outcome()
         let keys: Int
         (keys, outcome.keyReads) = try await RestoreDrill.keys(node)
         let found = try await node.admin.post(
-            "/backup/inventory?horizon=\(stock.inventory.horizon)",
+            "/backup/inventory?horizon=\(contents.inventory.horizon)",
             timeout: .seconds(600)
         )
-        outcome.differences = try StateInventory(decoding: found).differences(from: stock.inventory)
-        outcome.differences += stock.incomplete.map { "the log of \($0) lacks messages that its rooms retain" }
+        outcome.differences = try StateInventory(decoding: found).differences(from: contents.inventory)
+        outcome.differences += contents.incomplete.map { "the log of \($0) lacks messages that its rooms retain" }
         // Some may have expired since.
-        if keys < stock.inventory[.keys].count || keys > stock.keys {
-            outcome.differences.append("clients find \(keys) keys, the backup has \(stock.keys)")
+        if keys < contents.inventory[.keys].count || keys > contents.keys {
+            outcome.differences.append("clients find \(keys) keys, the backup has \(contents.keys)")
         }
         let rooms = AdminRooms([node.admin])
-        let step = max(1, stock.rooms.count / RestoreDrill.samples)
-        for (name, head) in stride(from: 0, to: stock.rooms.count, by: step).map({ stock.rooms[$0] }) {
+        let step = max(1, contents.rooms.count / RestoreDrill.samples)
+        for (name, head) in stride(from: 0, to: contents.rooms.count, by: step).map({ contents.rooms[$0] }) {
             let asked = MonotonicClock.now()
             do {
                 let page = try await rooms.call(.history(name, after: max(head.next, 2) - 2, limit: 1))
@@ -74,17 +74,17 @@ struct RestoreDrill {
         try await withCheckedThrowingContinuation { continuation in
             BackgroundThread.detach {
                 do throws(ImportSocketError) {
-                    let questions = try RedisQuestions(node.redis)
+                    let client = try BlockingRedisClient(node.redis)
                     var (count, reads) = (0, Reads())
                     for database in 0..<16 {
-                        _ = try questions.ask("SELECT", "\(database)")
-                        let size = Int(try questions.ask("DBSIZE").number ?? 0)
+                        _ = try client.ask("SELECT", "\(database)")
+                        let size = Int(try client.ask("DBSIZE").number ?? 0)
                         count += size
                         for _ in 0..<min(size, samples - reads.times.count) {
-                            guard let key = try questions.ask("RANDOMKEY").bytes else { break }
+                            guard let key = try client.ask("RANDOMKEY").bytes else { break }
                             let asked = MonotonicClock.now()
                             // The one command that reads a value of any type.
-                            _ = try questions.ask([[Array("DUMP".utf8), key]])
+                            _ = try client.ask([[Array("DUMP".utf8), key]])
                             reads.times.append(MonotonicClock.now() - asked)
                         }
                     }

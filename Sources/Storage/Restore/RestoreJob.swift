@@ -57,7 +57,7 @@ package struct RestoreJob {
         do {
             let report = try read(into: restore)
             let ownership = owner?.handOver()
-            tell(report, own, configuration, MonotonicClock.now() - began, ownership)
+            printResult(report, own, configuration, MonotonicClock.now() - began, ownership)
         } catch {
             restore.abandon()
             throw error
@@ -70,7 +70,7 @@ package struct RestoreJob {
         return try restore.finish()
     }
 
-    private func tell(
+    private func printResult(
         _ restored: NodeRestore.Report,
         _ node: ClusterConfiguration.Node,
         _ configuration: ClusterConfiguration,
@@ -103,7 +103,7 @@ package struct RestoreJob {
             let directory = try WorkDirectory(in: workFolder ?? ProcessEnvironment.all["TMPDIR"] ?? "/tmp")
             interruption.note { directory.remove() }
             defer { directory.remove() }
-            let own = try RestoredNode.alone(configuration, directory.data)
+            let own = try RestoredNode.standalone(configuration, directory.data)
             let began = MonotonicClock.now()
             let restore = try NodeRestore(configuration: own, until: until) {
                 try host.directory(of: own.nodes[0], own)
@@ -115,7 +115,7 @@ package struct RestoreJob {
             report.add(nil, ["restore_ms": took.milliseconds])
             var isComplete = true
             if let rooms {
-                isComplete = try await bringBack(rooms: rooms, from: restore, restored.id, configuration, &report)
+                isComplete = try await copyBack(rooms: rooms, from: restore, restored.id, configuration, &report)
             }
             if isDrill || keys != nil {
                 try await RestoredNode.run(own, on: host) { node in
@@ -124,8 +124,8 @@ package struct RestoreJob {
                         "Written in \(took.milliseconds) ms, ready after another \(ready) ms.",
                         ["start_ms": ready]
                     )
-                    if let keys { return try await bringBack(keys: keys, from: node, configuration, &report) }
-                    try await rehearse(RestoreDrill(node: node, stock: restored.stock), after: took, metrics, &report)
+                    if let keys { return try await copyBack(keys: keys, from: node, configuration, &report) }
+                    try await runDrill(RestoreDrill(node: node, contents: restored.contents), after: took, metrics, &report)
                 }
             } else {
                 report.add(nil, ["start_ms": 0])
@@ -138,7 +138,7 @@ package struct RestoreJob {
         }
     }
 
-    private func rehearse(
+    private func runDrill(
         _ drill: RestoreDrill,
         after restoreTime: Interval,
         _ metrics: BackupMetrics?,
@@ -173,7 +173,7 @@ package struct RestoreJob {
         if metrics?.noteSuccess(figures) == false { throw Incomplete() }
     }
 
-    private func bringBack(
+    private func copyBack(
         keys pattern: String,
         from node: RestoredNode,
         _ configuration: ClusterConfiguration,
@@ -183,12 +183,12 @@ package struct RestoreJob {
         let targets = RedisEndpoint.all(of: configuration)
         let restore = KeyRestore(source: node.redis, targets: targets, pattern: pattern, replaces: replaces)
         let counts = try await restore.run()
-        tell(counts, of: "keys", as: "keys", since: began, &report)
+        printResult(counts, of: "keys", as: "keys", since: began, &report)
         guard isComplete([.keys: counts]) else { throw Incomplete() }
     }
 
     /// - Parameter name: the prefix of the fields in the JSON report.
-    private func tell(
+    private func printResult(
         _ outcome: RestoreCounts,
         of subject: String,
         as name: String,
@@ -227,7 +227,7 @@ package struct RestoreJob {
     }
 
     /// Returns false if the cluster has refused something.
-    private func bringBack(
+    private func copyBack(
         rooms pattern: String,
         from restore: NodeRestore,
         _ backup: UInt64,
@@ -245,7 +245,7 @@ package struct RestoreJob {
         }
         if outcome.rooms > 0 || outcome.keyedRooms == 0 { report.add(outcome, took: MonotonicClock.now() - began) }
         if outcome.keyedRooms > 0 {
-            tell(
+            printResult(
                 outcome.tableKeys,
                 of: "keys of \(outcome.keyedRooms) keyed rooms",
                 as: "table_keys",

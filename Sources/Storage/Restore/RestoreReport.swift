@@ -12,10 +12,10 @@ struct RestoreReport {
     /// Starts the report with the backup's age and contents.
     init(_ restored: NodeRestore.Report, isJSON: Bool) {
         self.isJSON = isJSON
-        let (stock, time) = (restored.stock, UTCText.of(restored.time))
+        let (contents, time) = (restored.contents, UTCText.of(restored.time))
         let age = (max(WallClock.now(), restored.time) - restored.time) / 1000
         let kinds = StateKind.allCases.reduce("") { text, kind in
-            text + (text.isEmpty ? "" : kind == .messages ? " with " : ", ") + "\(stock.count(of: kind)) \(kind.title)"
+            text + (text.isEmpty ? "" : kind == .messages ? " with " : ", ") + "\(contents.count(of: kind)) \(kind.title)"
         }
         add(
             """
@@ -24,11 +24,11 @@ struct RestoreReport {
             """,
             [
                 "cluster": restored.cluster, "as_of": time, "age_seconds": age, "backups": restored.backups,
-                "groups": restored.groups, "bytes": restored.bytes, "expiring_keys": stock.expiringKeys,
+                "groups": restored.groups, "bytes": restored.bytes, "expiring_keys": contents.expiringKeys,
             ]
         )
-        for kind in StateKind.allCases { add(nil, [kind.rawValue: stock.count(of: kind)]) }
-        for group in stock.incomplete { Output.error("vencejo: warning: the oldest messages of \(group) are missing") }
+        for kind in StateKind.allCases { add(nil, [kind.rawValue: contents.count(of: kind)]) }
+        for group in contents.incomplete { Output.error("vencejo: warning: the oldest messages of \(group) are missing") }
     }
 
     /// Adds a line of text and the equivalent JSON fields. Values are strings, arrays of strings, numbers or booleans.
@@ -38,7 +38,7 @@ struct RestoreReport {
             let text =
                 switch value {
                 case let text as String: JSONPayload.quote(text)
-                case let texts as [String]: "[\(texts.map(JSONPayload.quote).joined(separator: ","))]"
+                case let strings as [String]: "[\(strings.map(JSONPayload.quote).joined(separator: ","))]"
                 default: value.description
                 }
             members.append("\"\(name)\":\(text)")

@@ -29,7 +29,7 @@ struct RestoredNode: Sendable {
         AdminClient(host: "127.0.0.1", port: node.adminPort, password: configuration.admin.password)
     }
 
-    /// Starts the node of a configuration that `alone` has made, and calls `body`.
+    /// Starts the node of a configuration that `standalone` has made, and calls `body`.
     static func run<Result>(
         _ unbound: ClusterConfiguration,
         on host: any RestoreHost,
@@ -39,17 +39,17 @@ struct RestoredNode: Sendable {
     {
         let own = try withFreePorts(unbound)
         let restored = MonotonicClock.now()
-        let ending = Ending()
+        let stopReason = StopReason()
         let service = Task {
             do {
                 try await host.serve(own, node: name)
-                ending.note("it was stopped")
+                stopReason.note("it was stopped")
             } catch {
-                ending.note("\(error)")
+                stopReason.note("\(error)")
             }
         }
         do {
-            try await awaitReady(own, ending)
+            try await awaitReady(own, stopReason)
             let node = RestoredNode(configuration: own, startTime: MonotonicClock.now() - restored)
             let result = try await body(node)
             service.cancel()
@@ -63,19 +63,19 @@ struct RestoredNode: Sendable {
     }
 
     /// Why the node has stopped.
-    private final class Ending: Sendable {
+    private final class StopReason: Sendable {
         private let reason = Lock<String?>(nil)
         var value: String? { reason.withLock { $0 } }
         func note(_ text: String) { reason.withLock { $0 = text } }
     }
 
-    private static func awaitReady(_ configuration: ClusterConfiguration, _ ending: Ending)
+    private static func awaitReady(_ configuration: ClusterConfiguration, _ stopReason: StopReason)
         async throws
     {
         let client = AdminClient(host: "127.0.0.1", port: configuration.nodes[0].adminPort)
         let end = MonotonicClock.now() + timeout
         while let reason = await client.unreadiness() {
-            if let reason = ending.value { throw BackupFailure("the restored node has stopped: \(reason)") }
+            if let reason = stopReason.value { throw BackupFailure("the restored node has stopped: \(reason)") }
             guard MonotonicClock.now() < end else {
                 throw BackupFailure("the restored node is not ready: \(reason)")
             }
@@ -84,7 +84,7 @@ struct RestoredNode: Sendable {
     }
 
     /// Derives a single-node configuration that keeps the settings that affect the data. Random secrets restrict its ports to this process.
-    static func alone(
+    static func standalone(
         _ configuration: ClusterConfiguration,
         _ directory: String
     ) throws -> ClusterConfiguration {

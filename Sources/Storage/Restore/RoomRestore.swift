@@ -38,7 +38,7 @@ struct RoomRestore: Sendable {
         var replaces: Bool
     }
 
-    private static let together = 16
+    private static let concurrency = 16
     private static let batchBytes = 256 << 10
 
     private let job: Job
@@ -59,7 +59,7 @@ struct RoomRestore: Sendable {
             }
             try await withThrowingTaskGroup(of: Outcome.self) { group in
                 for (number, room) in names.enumerated() {
-                    if number >= together, let done = try await group.next() { outcome.add(done) }
+                    if number >= concurrency, let done = try await group.next() { outcome.add(done) }
                     let one = RoomRestore(job, room, &state, logs)
                     group.addTask {
                         var one = one
@@ -122,7 +122,7 @@ struct RoomRestore: Sendable {
             let head = try await readHistory(into: &missing)
             let selected = missing.select(retentionCount: head.retentionCount, retentionBytes: head.retentionBytes)
             outcome.messages.kept = selected.present
-            try await publish(selected.offsets, overdue, behind: head.top)
+            try await publish(selected.offsets, overdue, after: head.top)
             guard selected.excess == 0 else {
                 throw RoomRefusal(
                     description: "they would push newer messages out: raise the count or bytes of its retention"
@@ -169,7 +169,7 @@ struct RoomRestore: Sendable {
     }
 
     /// Publishes as an idempotent producer, so that retries neither duplicate nor reorder messages. The producer's generation is the room's next offset, so a later run fences an earlier one.
-    private mutating func publish(_ offsets: Set<UInt64>, _ overdue: [ScheduledMessage], behind top: UInt64)
+    private mutating func publish(_ offsets: Set<UInt64>, _ overdue: [ScheduledMessage], after top: UInt64)
         async throws
     {
         var stamp = ProducerStamp(
@@ -196,15 +196,15 @@ struct RoomRestore: Sendable {
     private mutating func missingScheduled() async throws -> [ScheduledMessage] {
         var saved: [ScheduledMessage] = []
         var next: SchedulePlace? = SchedulePlace()
-        while let place = next {
-            let page = state.scheduled(in: room, after: place, limit: SchedulePage.limitMax)
+        while let position = next {
+            let page = state.scheduled(in: room, after: position, limit: SchedulePage.limitMax)
             saved += page.messages
             next = page.next
         }
         var present: Set<[UInt8]> = []
         next = saved.isEmpty ? nil : SchedulePlace()
-        while let place = next {
-            let page = try await job.target.call(.scheduled(room, after: place))
+        while let position = next {
+            let page = try await job.target.call(.scheduled(room, after: position))
             present.formUnion(page.scheduledIDs)
             next = page.next
         }

@@ -33,14 +33,14 @@ struct AdminRooms: RoomTarget {
         let cluster = await ClusterAdmin.open(configuration)
         var failure: (any Error)?
         var usable: [AdminClient] = []
-        for door in cluster.doors where door.report.clusterID == cluster.doors[0].report.clusterID {
-            var probe = AdminRooms([door.client])
+        for endpoint in cluster.endpoints where endpoint.report.clusterID == cluster.endpoints[0].report.clusterID {
+            var probe = AdminRooms([endpoint.client])
             probe.retryTimeout = .seconds(usable.isEmpty ? 10 : 0)
             do {
                 _ = try await probe.call(.publish([]))
-                usable.append(door.client)
+                usable.append(endpoint.client)
             } catch {
-                failure = BackupFailure("\(door.name): \(error)")
+                failure = BackupFailure("\(endpoint.name): \(error)")
             }
         }
         if let failure, usable.isEmpty { throw failure }

@@ -10,7 +10,7 @@ import Rooms
 /// Copies the rows of a backup's keyed rooms into the running cluster through its HTTP API. This is the fallback when no admin port is available, and it does not preserve senders.
 struct TableRestore: Sendable {
     /// Well below the API's limit of 1,000 commands per batch.
-    private static let together = 500
+    private static let batchSize = 500
     /// How long to retry while every command is rate-limited or finds no quorum.
     private static let retryTimeout = Interval.seconds(30)
 
@@ -23,7 +23,7 @@ struct TableRestore: Sendable {
         var next: [UInt8]? = []
         while let after = next {
             let now = WallClock.now()
-            let page = table.page(after: after[...], limit: TableRestore.together, bytes: 1 << 20, at: now)
+            let page = table.page(after: after[...], limit: TableRestore.batchSize, bytes: 1 << 20, at: now)
             try await write(try page.publications.map { try command(for: $0, of: table, in: room, now) }, &outcome)
             next = page.next
         }
@@ -52,10 +52,10 @@ struct TableRestore: Sendable {
     private func write(_ commands: [[UInt8]], _ outcome: inout RestoreCounts) async throws {
         var (waiting, progress) = (commands[...], MonotonicClock.now())
         while !waiting.isEmpty {
-            var room = target.limits.httpBody - 32
+            var space = target.limits.httpBody - 32
             let batch = waiting.prefix {
-                room -= $0.count + 1
-                return room >= 0
+                space -= $0.count + 1
+                return space >= 0
             }
             waiting = waiting.dropFirst(max(1, batch.count))
             guard !batch.isEmpty else {

@@ -22,7 +22,7 @@ final class NodeTakeover: @unchecked Sendable {
     private let events: EventLog
     private var follower: TakeoverFollower
     /// The route last sent to the hubs, and how many of them have yet to confirm it.
-    private var told: RoomRoute
+    private var announcedRoute: RoomRoute
     private var unconfirmed = 0
     private var isWriting = false
     /// Kept after it has stopped, because the loop refers to it.
@@ -54,7 +54,7 @@ final class NodeTakeover: @unchecked Sendable {
         if !isJoining { follower.follow(records.takeover, at: MonotonicClock.now()) }
         // Redis is not connected yet.
         firstRoute = follower.route == .cluster ? .cluster : .undecided
-        told = firstRoute
+        announcedRoute = firstRoute
     }
 
     /// The control group has reported its records.
@@ -71,7 +71,7 @@ final class NodeTakeover: @unchecked Sendable {
             Task { [redis] in await redis?.stop() }
         }
         if follower.route == .paused, redis == nil { return connect(on: runtime.shard) }
-        if told != follower.route { tell(follower.route, at: now) }
+        if announcedRoute != follower.route { announce(follower.route, at: now) }
         guard !isWriting,
             let wanted = follower.change(at: now, isSettled: { unconfirmed == 0 && redis?.settle() != false })
         else { return }
@@ -94,8 +94,8 @@ final class NodeTakeover: @unchecked Sendable {
         }
     }
 
-    private func tell(_ route: RoomRoute, at now: Instant) {
-        told = route
+    private func announce(_ route: RoomRoute, at now: Instant) {
+        announcedRoute = route
         if route == .cluster, let redis {
             TakeoverFence(setup).raise(redis, writer)
             disconnectAt = now + NodeTakeover.lingering
@@ -137,7 +137,7 @@ final class NodeTakeover: @unchecked Sendable {
 
     /// Nil unless the rooms are in Redis.
     func bridge() async -> RedisBridge? {
-        await onLoop { [self] in $1.resume(returning: told == .cluster ? nil : redis) }
+        await onLoop { [self] in $1.resume(returning: announcedRoute == .cluster ? nil : redis) }
     }
 
     func featureLevel() async -> UInt16 { await onLoop { $1.resume(returning: $0.broker.featureLevel) } }

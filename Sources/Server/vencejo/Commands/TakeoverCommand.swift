@@ -64,7 +64,7 @@ struct TakeoverCommand: AsyncParsableCommand {
 
         func run() async throws {
             let cluster = await ClusterAdmin.open(try configurationOptions.load())
-            guard let name = cluster.doors.first(where: { $0.report.mode != "redis" })?.name else {
+            guard let name = cluster.endpoints.first(where: { $0.report.mode != "redis" })?.name else {
                 Output.error("vencejo: no node of a cluster answers here: see vencejo takeover --help")
                 throw ExitCode.failure
             }

@@ -116,7 +116,7 @@ struct ClusterCommand: AsyncParsableCommand {
             var reasons: [String] = []
             for index in waiting {
                 let node = configuration.nodes[index]
-                guard !(await supervisor.hasEnded(index)), let admin = AdminClient(configuration, node) else {
+                guard !(await supervisor.hasExited(index)), let admin = AdminClient(configuration, node) else {
                     waiting.removeAll { $0 == index }
                     continue
                 }

@@ -15,7 +15,7 @@ actor ClusterSupervisor {
         /// True while the node must stay down, because `--kill-demo` has killed it.
         var isHeld = false
         /// True if the node has exited and will not be restarted.
-        var hasEnded = false
+        var hasExited = false
     }
 
     /// After this many failures in a row, a node that was never ready is not restarted.
@@ -86,12 +86,12 @@ actor ClusterSupervisor {
             }
             if exit == .code(0) {
                 report(nil, "\(name) has exited: it left the cluster or was stopped, and will not be restarted")
-                members[index].hasEnded = true
+                members[index].hasExited = true
                 return
             }
             if exit == .code(NodeError.leftStatus) {
                 report(nil, "\(name) does not belong to this cluster any more: it will not be restarted")
-                members[index].hasEnded = true
+                members[index].hasExited = true
                 return
             }
             members[index].failures = NIODeadline.now() - began > .seconds(30) ? 1 : members[index].failures + 1
@@ -113,7 +113,7 @@ actor ClusterSupervisor {
 
     func markReady(_ index: Int) { members[index].hasBeenReady = true }
 
-    func hasEnded(_ index: Int) -> Bool { members[index].hasEnded }
+    func hasExited(_ index: Int) -> Bool { members[index].hasExited }
 
     func isRunning(_ index: Int) -> Bool { members[index].child != nil }
 

@@ -3,7 +3,7 @@ import RESP
 import RedisImport
 
 /// A Redis connection that blocks until its replies arrive.
-package final class RedisQuestions {
+package final class BlockingRedisClient {
     package let endpoint: RedisEndpoint
     private let socket: ImportSocket
     private var session = QuestionSession()
