@@ -111,7 +111,7 @@ extension ImportFailure {
         case .file(.noRDBFile): self = .source("this is neither an RDB file nor an AOF file")
         case .file(.newerVersion(let version)):
             self = .source(
-                "the snapshot has RDB version \(version); supported versions are up to 13 (Redis 8.6), and 80 (Valkey 9.0)"
+                "the snapshot has RDB version \(version); supported: up to 13 (Redis 8.6), and 80 (Valkey 9.0)"
             )
         case .file(.unknownType(let type)): self = .source("the snapshot has a value of the unknown type \(type)")
         case .file(.damaged): self = .source("the snapshot is damaged")

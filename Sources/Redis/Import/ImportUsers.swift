@@ -8,7 +8,8 @@ enum ImportUsers {
         var refusals: [String] = []
     }
 
-    /// Users of the same name are replaced. The default user is skipped, because the cluster's operator decides what unauthenticated clients may do.
+    /// Users of the same name are replaced. The default user is skipped, because the cluster's operator decides what
+    /// unauthenticated clients may do.
     static func copy(from source: RedisEndpoint, to target: RedisEndpoint) throws(ImportSocketError) -> Outcome {
         let list = try BlockingRedisClient(source).ask("ACL", "LIST")
         if let error = list.errorText { return Outcome(refusals: ["\(source.name): \(error)"]) }

@@ -7,7 +7,8 @@ import RESP
 import RedisBackplane
 import Rooms
 
-/// Copies the rooms of Redis mode into the cluster. The cluster reports each room's position, so a pass copies only new messages, no matter which node ran the previous one. Redis is not modified.
+/// Copies the rooms of Redis mode into the cluster. The cluster reports each room's position, so a pass copies only new
+/// messages, no matter which node ran the previous one. Redis is not modified.
 final class RedisRooms {
     /// How many rooms to inspect, and how many to read messages from, in one round trip.
     private static let roomsPerListing = 256

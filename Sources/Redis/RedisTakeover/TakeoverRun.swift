@@ -13,7 +13,8 @@ package struct TakeoverRefusal: Error, CustomStringConvertible {
     package init(_ description: String) { self.description = description }
 }
 
-/// Completes the takeover from Redis on the node that received the operator's request: copies the rooms while clients use them, pauses all nodes, copies the rest, and removes the takeover record.
+/// Completes the takeover from Redis on the node that received the operator's request: copies the rooms while clients
+/// use them, pauses all nodes, copies the rest, and removes the takeover record.
 package final class TakeoverRun: Sendable {
     private let node: any TakeoverHost
     private let progress = RankedLock(.registry, TakeoverReport(state: .redis))
@@ -92,7 +93,8 @@ package final class TakeoverRun: Sendable {
         progress.withLock { $0.pauseMilliseconds = Int((MonotonicClock.now() - began).milliseconds) }
     }
 
-    /// Requires that all nodes have joined and that the cluster is healthy. Otherwise a node could keep writing to a Redis that nobody reads, or messages acknowledged after the takeover would lack replicas.
+    /// Requires that all nodes have joined and that the cluster is healthy. Otherwise a node could keep writing to a
+    /// Redis that nobody reads, or messages acknowledged after the takeover would lack replicas.
     private func checkNodes(_ rooms: RedisRooms) async throws {
         let members = node.members.map(\.name)
         let listed = node.configuration.nodes.map(\.id)
@@ -108,7 +110,8 @@ package final class TakeoverRun: Sendable {
         }
     }
 
-    /// Waits until every member has stopped using Redis. Nodes that appear down are not skipped: they may only be partitioned from this one, and still be writing.
+    /// Waits until every member has stopped using Redis. Nodes that appear down are not skipped: they may only be
+    /// partitioned from this one, and still be writing.
     private func awaitUsers(until deadline: Instant) async throws {
         while let record = await node.record() {
             let names = node.members.filter { member in record.users.contains { $0.node == member.id } }

@@ -12,7 +12,8 @@ package struct ClusterAdmin: Sendable {
     package struct Endpoint: Sendable {
         package var client: AdminClient
         package var report: StatusReport
-        /// True if the node forwards requests and names the node that answered. Versions before feature level 2 do neither.
+        /// True if the node forwards requests and names the node that answered. Versions before feature level 2 do
+        /// neither.
         var forwardsRequests: Bool
         package var name: String { report.node }
 
@@ -50,7 +51,8 @@ package struct ClusterAdmin: Sendable {
     /// The timeout of a forwarded command. A node answers it only when the change is on a disk, or agreed on.
     private static let commandTimeout = Interval.seconds(12)
 
-    /// How long to wait for the remaining admin ports once a node that can forward requests has answered. A firewall that drops their packets would otherwise cost the whole timeout.
+    /// How long to wait for the remaining admin ports once a node that can forward requests has answered. A firewall
+    /// that drops their packets would otherwise cost the whole timeout.
     private static let grace = Duration.milliseconds(500)
 
     /// Asks all admin addresses of the file at the same time. With `wanted`, returns as soon as that node has answered.
@@ -71,7 +73,10 @@ package struct ClusterAdmin: Sendable {
                     do {
                         let response = try await client.get("/status", timeout: timeout)
                         let report = try AdminClient.status(in: response)
-                        return (index, .success(Endpoint(client: client, report: report, forwardsRequests: response.node != nil)))
+                        return (
+                            index,
+                            .success(Endpoint(client: client, report: report, forwardsRequests: response.node != nil))
+                        )
                     } catch {
                         return (index, .failure(error))
                     }
@@ -220,7 +225,7 @@ package struct ClusterAdmin: Sendable {
             parts += reasons.prefix(1)
         } else if let endpoint = endpoints.first(where: { $0.client == own }) ?? endpoints.first {
             parts.append(
-                "\(endpoint.client) is \(endpoint.name), whose version is too old to forward this: run the command on the "
+                "\(endpoint.client) is \(endpoint.name), which is too old to forward this: run the command on the "
                     + "machine of \(name), or upgrade \(endpoint.name)"
             )
         } else if own == nil {

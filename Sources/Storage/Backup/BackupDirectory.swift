@@ -107,7 +107,8 @@ final class BackupDirectory {
         return verify(last)
     }
 
-    /// Verifies the backup that `--since` names, and its predecessors in the same directory. Nil if one of those is damaged.
+    /// Verifies the backup that `--since` names, and its predecessors in the same directory. Nil if one of those is
+    /// damaged.
     static func backup(at file: String, _ keys: BackupKeys) throws -> VerifiedBackup? {
         let backup = try keys.read(file, "check")
         let folder = file.lastIndex(of: "/").map { String(file[..<$0]) } ?? "."
@@ -121,7 +122,7 @@ final class BackupDirectory {
         }
         if chain[0].header.since != nil {
             Output.error(
-                "vencejo: warning: a restore will need the backup before \(chain[0].name), which is not in its directory"
+                "vencejo: warning: a restore needs the backup before \(chain[0].name), which is not in its directory"
             )
         }
         return backup

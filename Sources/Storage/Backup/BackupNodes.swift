@@ -79,7 +79,8 @@ package struct BackupNodes: Sendable {
 
     private func isDirect(_ node: String) -> Bool { cluster.endpoints.contains { $0.name == node } }
 
-    /// Orders the nodes by preference: directly reachable ones first, and among those the ones that lead the fewest groups.
+    /// Orders the nodes by preference: directly reachable ones first, and among those the ones that lead the fewest
+    /// groups.
     func preferred(for cut: ClusterCut) -> [String] {
         let leaderships: [String: Int] = cut.leaders.reduce(into: [:]) { $0[$1, default: 0] += 1 }
         func cost(_ name: String) -> (Int, Int, String) { (isDirect(name) ? 0 : 1, leaderships[name] ?? 0, name) }

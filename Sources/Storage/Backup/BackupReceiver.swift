@@ -4,7 +4,8 @@ import Glibc
 
 /// The shell command of `--to-command`, which reads a backup from its standard input.
 struct BackupReceiver: Sendable {
-    /// Passes a suggested file name to the command. It has no `VENCEJO_` prefix, because a `vencejo` inside the command would read it as a setting.
+    /// Passes a suggested file name to the command. It has no `VENCEJO_` prefix, because a `vencejo` inside the command
+    /// would read it as a setting.
     static let nameVariable = "BACKUP_NAME"
     /// `POSIX_SPAWN_SETSID`, which Glibc does not export.
     private static let ownSession: Int32 = 0x80
@@ -71,7 +72,8 @@ struct BackupReceiver: Sendable {
         return BackupFailure("the command \(how) before it had read the whole backup")
     }
 
-    /// Stops the command while its input is still open. If it saw end-of-file, an upload would store half a backup as if it were complete.
+    /// Stops the command while its input is still open. If it saw end-of-file, an upload would store half a backup as
+    /// if it were complete.
     func stop() {
         kill(-pid, SIGTERM)
         guard awaitEnd() == nil else { return }

@@ -7,7 +7,8 @@ import SystemOpenSSL
 
 /// Takes one backup of a running cluster: requests a cut, then checkpoints that include it, and writes their files.
 ///
-/// Files are verified while they are written. If one is damaged, the backup restarts, and this time finds an intact replica of every group before it writes anything.
+/// Files are verified while they are written. If one is damaged, the backup restarts, and this time finds an intact
+/// replica of every group before it writes anything.
 struct BackupRun {
     struct Outcome {
         var header: BackupHeader
@@ -54,7 +55,8 @@ struct BackupRun {
             interruption.note { [nodes] in await nodes.close(id) }
             do {
                 let plan = try await plan(cut, id)
-                // A replica may have saved a snapshot after the cut and dropped the log before it. A new cut fixes that.
+                // A replica may have saved a snapshot after the cut and dropped the log before it. A new cut fixes
+                // that.
                 missing = plan.missing
                 if missing.isEmpty {
                     await nodes.close(id, except: Set(plan.parts.map(\.node)))
@@ -148,7 +150,8 @@ struct BackupRun {
         return sources
     }
 
-    /// Whether the control group's log contains the exact entry at which `last` ended. The cluster id does not prove that: cloned data directories share it, and backups of version 0.3.0 have none.
+    /// Whether the control group's log contains the exact entry at which `last` ended. The cluster id does not prove
+    /// that: cloned data directories share it, and backups of version 0.3.0 have none.
     private func sharesHistory(
         with last: VerifiedBackup,
         _ sources: [BackupPlan.Source],

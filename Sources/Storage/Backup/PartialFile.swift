@@ -1,6 +1,7 @@
 import Glibc
 
-/// A new file that gets its name only when it is complete and durable. The writer holds a lock on it, which distinguishes it from a file that a killed process left behind.
+/// A new file that gets its name only when it is complete and durable. The writer holds a lock on it, which
+/// distinguishes it from a file that a killed process left behind.
 struct PartialFile: Sendable {
     static let suffix = ".partial"
 

@@ -9,7 +9,8 @@ package struct VerifiedBackup: Sendable {
     package var bytes: Int
     /// The control group's entry at the cut. Only a cluster with the same history has it, too.
     package var barrier: Entry?
-    /// The earliest point in time that can be restored. 0 for an incremental backup that has the whole log since its predecessor.
+    /// The earliest point in time that can be restored. 0 for an incremental backup that has the whole log since its
+    /// predecessor.
     package var earliest: Timestamp
 }
 

@@ -66,7 +66,8 @@ package struct GroupVerifier {
         }
     }
 
-    /// Reads the timestamp from the header of a partition's snapshot. It comes after the format version, the partition number (rooms only) and the index of the last entry.
+    /// Reads the timestamp from the header of a partition's snapshot. It comes after the format version, the partition
+    /// number (rooms only) and the index of the last entry.
     package static func time(ofSnapshot state: [UInt8], hasRooms: Bool) -> Timestamp {
         state.dropFirst().withUnsafeBytes { raw in
             var reader = ByteReader(raw)

@@ -6,7 +6,8 @@ import LogStorage
 import Logging
 import Primitives
 
-/// The I/O shell of `LogHold`. Replicas truncate their logs through it, so that it can keep what the next incremental backup needs. Thread-safe.
+/// The I/O shell of `LogHold`. Replicas truncate their logs through it, so that it can keep what the next incremental
+/// backup needs. Thread-safe.
 package final class HeldLog: Sendable {
     private static let file = "backup-hold"
 

@@ -59,7 +59,9 @@ package final class NodeBackup: Sendable {
         if operation == "inventory", node.showsBackup {
             return .success(await inventory(horizon: parameters["horizon"].flatMap { Timestamp($0) } ?? 0).encoded())
         }
-        guard let id = parameters["id"].flatMap({ UInt64($0) }) else { return refuse(400, "the id parameter is missing") }
+        guard let id = parameters["id"].flatMap({ UInt64($0) }) else {
+            return refuse(400, "the id parameter is missing")
+        }
         switch operation {
         case "hold":
             let commits = await onShards { $0.hold(for: id) ? $0.commits : nil }
@@ -142,10 +144,14 @@ package final class NodeBackup: Sendable {
         let holding = await ask("hold", id, node.members)
         defer { Task { await ask("release", id, holding.map(\.node)) } }
         let marks = await ask("mark", id, holding.map(\.node))
-        // Owners resume on their own after `longestHold`, and the control group never pauses. The cut is therefore consistent only if every group was cut before any owner resumed.
+        // Owners resume on their own after `longestHold`, and the control group never pauses. The cut is therefore
+        // consistent only if every group was cut before any owner resumed.
         let took = MonotonicClock.now() - began
         guard took < Broker.longestHold, marks.count == holding.count else {
-            return refuse(503, "the nodes took \(took.milliseconds) ms to agree on a cut; retry when they are less busy")
+            return refuse(
+                503,
+                "the nodes took \(took.milliseconds) ms to agree on a cut; retry when they are less busy"
+            )
         }
         var found: [GroupID: (cut: GroupCut, leader: String)] = [:]
         for (name, bytes) in marks {

@@ -20,7 +20,8 @@ package struct RestoreRefusal: Error, CustomStringConvertible {
 
 /// Builds the data directory of a new cluster's first node from a full backup and its incremental backups.
 ///
-/// The files are first written to `restoring/` in the data directory; no node starts while that exists. A new log then adopts them (`LogStore.adopt`), and each group continues after the backup's cut (`RestoredCluster`).
+/// The files are first written to `restoring/` in the data directory; no node starts while that exists. A new log then
+/// adopts them (`LogStore.adopt`), and each group continues after the backup's cut (`RestoredCluster`).
 package final class NodeRestore {
     /// What was restored.
     package struct Report: Sendable {
@@ -243,7 +244,9 @@ package final class NodeRestore {
 
     /// Adds the entries with which the new cluster begins, and the files that make the directory a node's. Returns the
     /// cluster's identity.
-    private func begin(_ store: LogStore<PosixDisk>, _ cut: ClusterCut, counting contents: inout Contents) throws -> String {
+    private func begin(_ store: LogStore<PosixDisk>, _ cut: ClusterCut, counting contents: inout Contents) throws
+        -> String
+    {
         let node = try target.member(in: store)
         let controlEnd = ends[.control] ?? 0
         let snapshot = try store.newestSnapshot(group: .control)

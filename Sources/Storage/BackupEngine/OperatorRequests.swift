@@ -1,6 +1,7 @@
 import Hubs
 
-/// Requests that a node makes to a shard's hub on behalf of an operator, bypassing the permissions and rate limits of clients. Confined to the shard's loop.
+/// Requests that a node makes to a shard's hub on behalf of an operator, bypassing the permissions and rate limits of
+/// clients. Confined to the shard's loop.
 package final class OperatorRequests {
     private struct Batch {
         var answers: [EdgeDirective?]

@@ -5,7 +5,8 @@ import Hubs
 import Primitives
 import Rooms
 
-/// Handles `POST /backup/rooms`, through which `vencejo restore` reads and writes rooms. Status 503 means that the call can be retried, 409 that the room rejects it permanently.
+/// Handles `POST /backup/rooms`, through which `vencejo restore` reads and writes rooms. Status 503 means that the call
+/// can be retried, 409 that the room rejects it permanently.
 package struct RestoreCalls: Sendable {
     private typealias Outcome = Result<[UInt8], BackupRefusal>
 

@@ -6,7 +6,8 @@ import SystemOpenSSL
 ///     magic "VNCJSEAL" | version u8 = 1 | salt (16 bytes)
 ///     chunk: length u32, of which the highest bit marks the last chunk | nonce, ciphertext, tag
 ///
-/// Each backup has its own key, derived from the operator's key and the salt (HKDF). A chunk's number and last-chunk flag are authenticated with it, so chunks cannot be dropped or reordered, nor the stream truncated.
+/// Each backup has its own key, derived from the operator's key and the salt (HKDF). A chunk's number and last-chunk
+/// flag are authenticated with it, so chunks cannot be dropped or reordered, nor the stream truncated.
 enum SealedBackup {
     static let magic = Array("VNCJSEAL".utf8)
     static let version: UInt8 = 1

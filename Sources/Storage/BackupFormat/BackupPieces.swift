@@ -56,7 +56,8 @@ package struct BackupHeader: Equatable, Sendable {
         clusterID == cluster && self.site.matches(site)
     }
 
-    /// The version, followed by optional fields as ` name=value`. Version 0.3.0 only prints this string, so it can still restore a backup that a newer version took during an upgrade.
+    /// The version, followed by optional fields as ` name=value`. Version 0.3.0 only prints this string, so it can
+    /// still restore a backup that a newer version took during an upgrade.
     var origin: String {
         get {
             var text = program

@@ -13,7 +13,8 @@ package struct GroupCut: Equatable, Sendable {
     }
 }
 
-/// A causally consistent cut through all groups: if it includes a write, it also includes everything that was acknowledged before that write was sent.
+/// A causally consistent cut through all groups: if it includes a write, it also includes everything that was
+/// acknowledged before that write was sent.
 package struct ClusterCut: Equatable, Sendable {
     package var cluster: String
     /// When the cut was made, by the clock of the node that made it.
@@ -121,7 +122,8 @@ package enum BackupLimits {
     package static let groups = 32_769
     /// Maximum bytes of a piece.
     package static let piece = 8 << 20
-    /// The bytes of a file per piece, and per request to a node. Kept small, because clients wait while the node reads and sends them.
+    /// The bytes of a file per piece, and per request to a node. Kept small, because clients wait while the node reads
+    /// and sends them.
     package static let chunk = 256 << 10
     /// Maximum number of files in a backup, and in a node's checkpoint.
     static let files = 1 << 22

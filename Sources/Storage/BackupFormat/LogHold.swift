@@ -78,7 +78,8 @@ package struct LogHold: Sendable {
         wanted.map { ($0.key, min(granted[$0.key] ?? 0, $0.value)..<$0.value) }
     }
 
-    /// Releases the logs of the largest groups until the rest fits into `budget`. The next incremental backup copies those groups in full.
+    /// Releases the logs of the largest groups until the rest fits into `budget`. The next incremental backup copies
+    /// those groups in full.
     ///
     /// - Parameter sizes: the bytes of each group's `held` entries.
     package mutating func shrink(to budget: Int, sizes: [GroupID: Int]) -> [Drop] {

@@ -2,7 +2,8 @@ import Backup
 import Glibc
 import LogStorage
 
-/// Transfers a data directory that root has prepared to the service user. That user is taken to be the owner of the directory, or of its nearest ancestor that already existed.
+/// Transfers a data directory that root has prepared to the service user. That user is taken to be the owner of the
+/// directory, or of its nearest ancestor that already existed.
 package struct DirectoryOwner {
     private let base: String
     /// The first directory below `base` that is new. Nil if `base` is the data directory.

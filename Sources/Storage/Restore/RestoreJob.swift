@@ -125,7 +125,12 @@ package struct RestoreJob {
                         ["start_ms": ready]
                     )
                     if let keys { return try await copyBack(keys: keys, from: node, configuration, &report) }
-                    try await runDrill(RestoreDrill(node: node, contents: restored.contents), after: took, metrics, &report)
+                    try await runDrill(
+                        RestoreDrill(node: node, contents: restored.contents),
+                        after: took,
+                        metrics,
+                        &report
+                    )
                 }
             } else {
                 report.add(nil, ["start_ms": 0])
@@ -198,7 +203,8 @@ package struct RestoreJob {
         let took = MonotonicClock.now() - began
         report.add(
             "\(outcome.copied) \(subject) restored"
-                + (outcome.kept > 0 ? ", \(outcome.kept) already exist and were skipped (--replace overwrites them)" : "")
+                + (outcome.kept > 0
+                    ? ", \(outcome.kept) already exist and were skipped (--replace overwrites them)" : "")
                 + ", in \(took.roundedSeconds) s.",
             [
                 "\(name)_back": outcome.copied, "\(name)_left": outcome.kept, "\(name)_refused": outcome.failures,

@@ -15,7 +15,8 @@ struct RestoreReport {
         let (contents, time) = (restored.contents, UTCText.of(restored.time))
         let age = (max(WallClock.now(), restored.time) - restored.time) / 1000
         let kinds = StateKind.allCases.reduce("") { text, kind in
-            text + (text.isEmpty ? "" : kind == .messages ? " with " : ", ") + "\(contents.count(of: kind)) \(kind.title)"
+            text + (text.isEmpty ? "" : kind == .messages ? " with " : ", ")
+                + "\(contents.count(of: kind)) \(kind.title)"
         }
         add(
             """
@@ -28,7 +29,9 @@ struct RestoreReport {
             ]
         )
         for kind in StateKind.allCases { add(nil, [kind.rawValue: contents.count(of: kind)]) }
-        for group in contents.incomplete { Output.error("vencejo: warning: the oldest messages of \(group) are missing") }
+        for group in contents.incomplete {
+            Output.error("vencejo: warning: the oldest messages of \(group) are missing")
+        }
     }
 
     /// Adds a line of text and the equivalent JSON fields. Values are strings, arrays of strings, numbers or booleans.

@@ -9,7 +9,8 @@ import Primitives
 import RESP
 import SystemOpenSSL
 
-/// A temporary standalone node that serves the contents of a backup. It runs inside this process, on free loopback ports.
+/// A temporary standalone node that serves the contents of a backup. It runs inside this process, on free loopback
+/// ports.
 struct RestoredNode: Sendable {
     static let name = "restored"
     private static let timeout = Interval.seconds(600)
@@ -83,7 +84,8 @@ struct RestoredNode: Sendable {
         }
     }
 
-    /// Derives a single-node configuration that keeps the settings that affect the data. Random secrets restrict its ports to this process.
+    /// Derives a single-node configuration that keeps the settings that affect the data. Random secrets restrict its
+    /// ports to this process.
     static func standalone(
         _ configuration: ClusterConfiguration,
         _ directory: String

@@ -80,7 +80,8 @@ struct RoomRestore: Sendable {
     private mutating func run() async throws -> Outcome {
         let isKeyed = job.configuration.isKeyed("\(room)")
         guard !isKeyed || job.configuration.restoresTable(of: "\(room)") else { return Outcome(leftOut: room) }
-        // Read the schedule before the history. In the other order, a message released in between would appear in neither.
+        // Read the schedule before the history. In the other order, a message released in between would appear in
+        // neither.
         let scheduled = try await missingScheduled()
         for kind in StateKind.allCases {
             switch kind {
@@ -168,7 +169,8 @@ struct RoomRestore: Sendable {
         return first
     }
 
-    /// Publishes as an idempotent producer, so that retries neither duplicate nor reorder messages. The producer's generation is the room's next offset, so a later run fences an earlier one.
+    /// Publishes as an idempotent producer, so that retries neither duplicate nor reorder messages. The producer's
+    /// generation is the room's next offset, so a later run fences an earlier one.
     private mutating func publish(_ offsets: Set<UInt64>, _ overdue: [ScheduledMessage], after top: UInt64)
         async throws
     {
@@ -214,7 +216,8 @@ struct RoomRestore: Sendable {
 
     private mutating func restoreScheduled(_ messages: [ScheduledMessage]) async throws {
         let total = outcome.scheduled.done + messages.count
-        // A room deduplicates an identical recent request, even if its message was cancelled since. Each run therefore uses a different minimum delay, short enough to end before the message is due.
+        // A room deduplicates an identical recent request, even if its message was cancelled since. Each run therefore
+        // uses a different minimum delay, short enough to end before the message is due.
         let salt = UInt64.random(in: 0 ... .max)
         do {
             try await write(

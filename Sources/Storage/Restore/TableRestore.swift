@@ -7,7 +7,8 @@ import EventLoops
 import Primitives
 import Rooms
 
-/// Copies the rows of a backup's keyed rooms into the running cluster through its HTTP API. This is the fallback when no admin port is available, and it does not preserve senders.
+/// Copies the rows of a backup's keyed rooms into the running cluster through its HTTP API. This is the fallback when
+/// no admin port is available, and it does not preserve senders.
 struct TableRestore: Sendable {
     /// Well below the API's limit of 1,000 commands per batch.
     private static let batchSize = 500

@@ -3,7 +3,8 @@ import Console
 import Glibc
 import LogStorage
 
-/// A private directory for the decrypted data of a backup. The process holds a lock on it, which distinguishes it from a directory that a killed process left behind.
+/// A private directory for the decrypted data of a backup. The process holds a lock on it, which distinguishes it from
+/// a directory that a killed process left behind.
 struct WorkDirectory: Sendable {
     private static let prefix = "vencejo-restore-"
 

@@ -8,7 +8,8 @@ import NIOCore
 import Primitives
 import Rooms
 
-/// The I/O shell of `TakeoverFollower`. While the cluster's rooms are in Redis, it connects the hubs to Redis, sets their route, and writes this node's changes to the takeover record.
+/// The I/O shell of `TakeoverFollower`. While the cluster's rooms are in Redis, it connects the hubs to Redis, sets
+/// their route, and writes this node's changes to the takeover record.
 ///
 /// Confined to shard 0's loop, except for `firstRoute`, `carry` and the methods that are `async`.
 final class NodeTakeover: @unchecked Sendable {

@@ -1,7 +1,8 @@
 import ArgumentParser
 import Backup
 
-/// The options for encrypted backups. The key itself is never an argument, because every user of a machine can read command lines.
+/// The options for encrypted backups. The key itself is never an argument, because every user of a machine can read
+/// command lines.
 struct BackupKeyOptions: ParsableArguments {
     @Option(
         name: .long,

@@ -58,7 +58,7 @@ extension RealProcesses {
                 #expect(replies.last?.number == 7)
                 try await awaitLog(cluster, "FLUSHALL removes keys", count: 3)
                 cluster.child(0)?.signal(SIGHUP)
-                try await awaitLog(cluster, "certificates were reloaded")
+                try await awaitLog(cluster, "its certificates were reloaded")
                 client.close()
                 _ = await cluster.stop(0)
                 let all = try lines(cluster)

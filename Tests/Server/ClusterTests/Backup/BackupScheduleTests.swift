@@ -78,7 +78,7 @@ extension RealProcesses {
 
                 let refuse = "cat > /dev/null; exit 4"
                 let late = try await Self.backup(cluster, "--to-command", refuse, "--metrics-file", metrics)
-                #expect(late.exit == .code(1) && late.text.contains("ended with exit code 4"), "\(late)")
+                #expect(late.exit == .code(1) && late.text.contains("failed with exit code 4"), "\(late)")
                 #expect(Self.metric("last_run_failed", in: metrics) == 1)
                 #expect(Self.metric("last_success_timestamp_seconds", in: metrics) == success)
             }
@@ -98,7 +98,10 @@ extension RealProcesses {
             #expect(try await !eventually(within: 0.3) { access(file + ".whole", F_OK) == 0 })
         }
 
-        @Test("with --every, backups continue after one has failed, until the command is stopped", .timeLimit(.minutes(3)))
+        @Test(
+            "with --every, backups continue after one has failed, until the command is stopped",
+            .timeLimit(.minutes(3))
+        )
         func every() async throws {
             try await Self.withNode { cluster, folder in
                 let (metrics, lines) = (cluster.directory + "/backup.prom", Lines())

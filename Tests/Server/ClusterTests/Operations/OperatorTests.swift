@@ -183,7 +183,7 @@ extension RealProcesses {
                 }
                 let more =
                     "\n[admin]\nlog_level = \"debug\"\n[drain]\nbudget = \"7s\"\n[limits]\nmax_connections = 99\n"
-                let changed = try await hangUp(text + more, "certificates were reloaded")
+                let changed = try await hangUp(text + more, "its certificates were reloaded")
                 #expect(changed?.contains("changed=admin.log_level, drain.budget") == true, "\(changed ?? "nothing")")
                 #expect(changed?.contains("at.next.start=limits.max_connections") == true)
                 let wrong = try await hangUp(text + "\n[drain]\nbudget = \"soon\"\n", "keeping the old one")
@@ -202,7 +202,11 @@ extension RealProcesses {
                 try cluster.start(0)
                 #expect(try await eventually(within: 30) { cluster.log(0).contains { $0.contains("have met") } })
                 cluster.child(0)?.signal(SIGHUP)
-                #expect(try await eventually(within: 20) { cluster.log(0).contains { $0.contains("certificates were reloaded") } })
+                #expect(
+                    try await eventually(within: 20) {
+                        cluster.log(0).contains { $0.contains("its certificates were reloaded") }
+                    }
+                )
                 try cluster.start(1)
                 try cluster.start(2)
                 try await cluster.awaitReady()
