@@ -1,3 +1,4 @@
+import AdminClient
 import ArgumentParser
 import BackupEngine
 import ClusterConfiguration
@@ -66,7 +67,9 @@ struct RestoreCommand: AsyncParsableCommand {
         if let until, UTCText.parse(until) == nil {
             throw ValidationError("--until must be a time in UTC such as 2026-12-22T20:00:00Z")
         }
-        if drill, rooms != nil || keys != nil { throw ValidationError("--drill cannot be combined with --rooms or --keys") }
+        if drill, rooms != nil || keys != nil {
+            throw ValidationError("--drill cannot be combined with --rooms or --keys")
+        }
         if replace, keys == nil, rooms == nil { throw ValidationError("--replace needs --keys or --rooms") }
         if metricsFile != nil, !drill { throw ValidationError("--metrics-file needs --drill") }
         if isBeside, first.node != nil || first.data != nil {
@@ -94,7 +97,7 @@ struct RestoreCommand: AsyncParsableCommand {
         } catch let error as ValidationError {
             throw error
         } catch {
-            Output.error("vencejo: \(isBeside ? "not done" : "nothing was restored"): \(error)")
+            Output.error("vencejo: \(isBeside ? "not done" : "nothing was restored"): \(FailureText.describe(error))")
             throw ExitCode.failure
         }
     }

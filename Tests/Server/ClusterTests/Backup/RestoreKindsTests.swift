@@ -172,6 +172,17 @@ extension RealProcesses {
             }
         }
 
+        @Test("restoring rooms into a cluster that is down says so in plain words")
+        func targetDown() async throws {
+            try await ProcessCluster.runForBackups(Self.sections) { cluster, folder in
+                try await call(cluster, "publish", "slow", #","data":1"#)
+                try await cluster.succeed(["backup", "--to", folder])
+                await cluster.kill(0)
+                let restore = ["restore", "--rooms", "slow", "--work", cluster.directory] + BackupFiles.list(folder)
+                try await cluster.fail(restore, saying: "not done: cannot reach the cluster: ")
+            }
+        }
+
         @Test("messages come back from a backup that is older than their retention, and without an admin port")
         func oldAndRemote() async throws {
             try await ProcessCluster.runForBackups(Self.sections) { cluster, folder in
