@@ -29,22 +29,23 @@ package struct DeclaredMove: Sendable {
             throw Refusal(description: "\(directory) is not a data directory: run this on the node's machine")
         }
         guard let record = try storedRecord() else { return false }
-        let (next, sign) = try DirectoryRecord.begin(directory, after: record, lax: .none)
-        guard sign != nil else { return false }
-        guard next.doubt != .all else {
+        let verdict = DirectoryVerdict(stored: record, facts: try DirectoryProbe(directory).facts())
+        switch verdict.move(afterCrash: afterCrash) {
+        case .unnecessary: return false
+        case .distrusted:
             throw Refusal(
                 description: "\(directory) is known to be outdated, incomplete or restored. Stop the node and copy the "
                     + "original again, or start all other members so that it catches up"
             )
-        }
-        guard record.isClean || afterCrash else {
+        case .unclean:
             throw Refusal(
                 description: "\(directory) was copied while its node was running, or after a crash. Stop the original "
                     + "and copy it again; if it had crashed before the copy began, add --after-crash"
             )
+        case .allowed:
+            try write()
+            return true
         }
-        try write()
-        return true
     }
 
     func remove() { unlink(path) }

@@ -1,3 +1,4 @@
+import Broker
 import Glibc
 
 /// What has happened to the data directory of a running node, and what cures it.
@@ -12,8 +13,8 @@ enum DirectoryFault: Equatable, Sendable {
     /// Returns nil if the directory is still the one whose `LOCK` file was `lock`.
     static func find(in directory: String, lock: FileBirth) -> DirectoryFault? {
         do throws(FileBirth.Failure) {
-            guard let found = try FileBirth(directory + "/LOCK") else { return .missing }
-            if found.isOther(than: lock) { return .replaced }
+            guard let found = try DirectoryProbe(directory).lock() else { return .missing }
+            if found.differs(from: lock) { return .replaced }
             if try DirectorySeal(directory).isBroken { return .overwritten }
         } catch {
             return .unreadable(error)

@@ -17,10 +17,10 @@ final class NodeDirectory: Sendable {
     /// The directory is a copy whose stored record still says how the original stopped.
     private let isUndecided: Atomic<Bool>
 
-    init(_ record: DirectoryRecord, isUndecided: Bool, _ path: String, _ writer: LogWriter, _ logger: Logger) {
-        self.isUndecided = Atomic(isUndecided)
+    init(_ verdict: DirectoryVerdict, path: String, _ writer: LogWriter, _ logger: Logger) {
+        isUndecided = Atomic(verdict.isUndecided)
         self.path = NodeDirectory.absolute(path)
-        state = RankedLock(.registry, record)
+        state = RankedLock(.registry, verdict.record)
         self.writer = writer
         self.logger = logger
     }
@@ -28,23 +28,23 @@ final class NodeDirectory: Sendable {
     var record: DirectoryRecord { state.withLock { $0 } }
 
     /// An operator has declared the copy a move, and nothing is known against that.
-    var isMoved: Bool { !record.isUnconfirmed && DeclaredMove(path).isPresent }
+    var isMoved: Bool { record.isMoved(declared: DeclaredMove(path).isPresent) }
 
     /// Nil unless the file system hides whether the directory is a copy.
     var warning: String? {
         guard record.lock.time == 0 else { return nil }
         return "the file system of \(path) reports no birth times, so the node cannot tell a copy from the original: "
-            + "after restoring the directory, create the file \(DirectoryRecord.restoredFile) in it"
+            + "after restoring the directory, create the file \(DirectoryFacts.restoredFile) in it"
     }
 
     /// The node takes part. If the directory is a copy, it is the original from now on.
     func adopt() async throws {
-        DirectoryRecord.removeSigns(in: path)
-        let lock = try FileBirth(path + "/LOCK")
+        let probe = DirectoryProbe(path)
+        probe.clearEvidence()
+        let lock = try probe.lock()
         let (before, after) = state.withLock { record in
             let before = record
-            record.lock = lock ?? record.lock
-            record.isUnconfirmed = false
+            record.adopt(lock: lock)
             return (before, record)
         }
         guard isUndecided.exchange(false, ordering: .relaxed) || before != after else { return }
@@ -77,7 +77,7 @@ final class NodeDirectory: Sendable {
     }
 
     /// All logs have caught up with their leaders.
-    func endDoubt() { change { $0.doubt = .none } }
+    func endDoubt() { change { $0.endDoubt() } }
 
     /// The disk went back in time. Neither this start nor the next may trust the ends of the logs.
     func distrust(then done: @escaping LogWriter.Completion<Void>) {
@@ -105,7 +105,7 @@ final class NodeDirectory: Sendable {
     func leaveClean() async {
         if isUndecided.load(ordering: .relaxed) { return }
         let record = state.withLock { record in
-            record.isClean = true
+            record.noteCleanShutdown()
             return record
         }
         await withCheckedContinuation { continuation in
@@ -117,5 +117,16 @@ final class NodeDirectory: Sendable {
         guard !path.hasPrefix("/") else { return path }
         let relative = path.hasPrefix("./") ? String(path.dropFirst(2)) : path
         return WorkingDirectory.path + "/" + relative
+    }
+}
+
+extension DirectoryRecord {
+    static func load<D: Disk>(from store: LogStore<D>) throws -> DirectoryRecord? {
+        try store.readMeta(file).map(decode)
+    }
+
+    static func decode(_ bytes: [UInt8]) throws -> DirectoryRecord {
+        guard let record = try? DirectoryRecord(decoding: bytes) else { throw NodeError.damagedMeta(file) }
+        return record
     }
 }

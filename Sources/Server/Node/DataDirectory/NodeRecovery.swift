@@ -69,8 +69,8 @@ package struct NodeRecovery {
             copies: copies
         )
         if let record = try DirectoryRecord.load(from: store) {
-            let (next, sign) = try DirectoryRecord.begin(directory, after: record, lax: .none)
-            report.isDoubtful = next.doubt == .all || sign != nil
+            let facts = try DirectoryProbe(directory).facts()
+            report.isDoubtful = DirectoryVerdict(stored: record, facts: facts).mayBeOutdated
         }
         self.report = report
     }
@@ -95,16 +95,12 @@ package struct NodeRecovery {
             rewrite.items.map { LogItem(group: $0.group, hardState: $0.hardState, entries: $0.entries) }
         )
         try store.sync()
-        // The plan was made from what this directory holds. From now on that counts, wherever it was copied from.
         guard var record = try DirectoryRecord.load(from: store) else { return }
-        record.lock = try FileBirth(directory + "/LOCK") ?? record.lock
-        record.doubt = .none
-        record.isClean = true
-        record.isUnconfirmed = false
-        record.membersVersion = 0
+        let probe = DirectoryProbe(directory)
+        record.adoptAfterRecovery(lock: try probe.lock())
         try store.writeMeta(DirectoryRecord.file, record.encoded)
         try NodeWatermarks.forgetPeers(in: store)
-        DirectoryRecord.removeSigns(in: directory)
+        probe.clearEvidence()
     }
 
     package func close() throws { try store.close() }

@@ -31,10 +31,8 @@ struct NodeStorage: Sendable {
     /// True if the disk has lost records, and it is unknown which groups they belonged to. A group that is missing on
     /// the disk may then have been there.
     let hasLostRecords: Bool
-    /// What shows that the directory is a copy, or was restored. Nil if nothing on this machine does.
-    let signOfRestore: String?
-    /// The machine was started since the node last ran.
-    let hasRebooted: Bool
+    /// What the node concluded about its directory at startup.
+    let verdict: DirectoryVerdict
     let directory: NodeDirectory
     let marks: NodeWatermarks
     let heldLog: HeldLog
@@ -94,9 +92,10 @@ struct NodeStorage: Sendable {
         formation = try Formation.load(from: store, own: name, node: identity.node)
         if let members, !members.nodes.contains(where: { $0.id == identity.node }) { throw NodeError.left(name) }
         let former = members == nil ? nil : try DirectoryRecord.load(from: store)
-        var (record, sign) = try DirectoryRecord.begin(setup.own.dataDirectory, after: former, lax: setup.laxLogs)
-        if sign != nil, NodeStorage.hasHoles(recovery) { record.distrust() }
-        signOfRestore = sign
+        let facts = try DirectoryProbe(setup.own.dataDirectory).facts(hasLogHoles: recovery.hasHoles)
+        let verdict = DirectoryVerdict(stored: former, facts: facts, laxLogs: setup.laxLogs)
+        self.verdict = verdict
+        let record = verdict.record
         let (listed, seeds) = (setup.configuration.nodes, setup.join + setup.configuration.gossip.seeds)
         let isElsewhere =
             members.map {
@@ -105,17 +104,17 @@ struct NodeStorage: Sendable {
                     listed: listed,
                     seeds: seeds,
                     remembered: $0,
-                    isCopy: sign != nil
+                    isCopy: verdict.isClone
                 )
             } ?? false
         // On a copy, the file outranks what the directory remembers.
-        for node in members?.nodes ?? [] where isElsewhere || (sign != nil && listed.contains { $0.id == node.name }) {
+        for node in members?.nodes ?? []
+        where isElsewhere || (verdict.isClone && listed.contains { $0.id == node.name }) {
             members?.gossip[node.id] = nil
         }
         (self.members, self.isElsewhere) = (members, isElsewhere)
         let wasRelocated = try store.readMeta(MemberAddresses.file) != nil
         addresses = MemberAddresses(listed: listed, isRelocated: isElsewhere || wasRelocated)
-        hasRebooted = former.map { $0.boot != record.boot } ?? false
         let path = NodeDirectory.absolute(setup.own.dataDirectory)
         if let wanted = ClusterID(setup.configuration.cluster.id), setup.configuration.mode == .cluster {
             if members == nil, setup.join.isEmpty { throw NodeError.emptyDirectory(path, cluster: "\(wanted)") }
@@ -124,8 +123,7 @@ struct NodeStorage: Sendable {
             }
         }
         if let members { try NodeStorage.checkMode(setup, members, formation, path) }
-        let isUndecided = sign != nil && !record.isUnconfirmed
-        if !isUndecided { try store.writeMeta(DirectoryRecord.file, record.encoded) }
+        if !verdict.isUndecided { try store.writeMeta(DirectoryRecord.file, record.encoded) }
         let start = try NodeWatermarks.Start(
             in: store,
             recovery,
@@ -138,13 +136,9 @@ struct NodeStorage: Sendable {
         agreed = try NodeStorage.agreed(in: store)
         let hold = HeldLog.load(from: store, setup.configuration)
         writer = LogWriter(store: store, onFlush: onFlush) { logger.endProcess("the log cannot go on: \($0)") }
-        directory = NodeDirectory(record, isUndecided: isUndecided, setup.own.dataDirectory, writer, logger)
+        directory = NodeDirectory(verdict, path: setup.own.dataDirectory, writer, logger)
         heldLog = HeldLog(hold, setup.configuration, writer, setup.logger)
         marks = NodeWatermarks(start, directory: path, writer, logger)
-    }
-
-    private static func hasHoles(_ recovery: Recovery) -> Bool {
-        recovery.report.isIncomplete || recovery.report.files == 0 || recovery.replicas.contains { $1.isFaulty }
     }
 
     /// Throws if the directory's cluster is not the kind that the node was started for.
@@ -200,7 +194,7 @@ struct NodeStorage: Sendable {
     /// The node takes part, here and on this directory.
     func adopt() async throws {
         if isElsewhere { try await write(MemberAddresses.file, [1]) }
-        if isElsewhere || signOfRestore != nil, let members { try await write(MemberList.file, members.encoded) }
+        if isElsewhere || verdict.isClone, let members { try await write(MemberList.file, members.encoded) }
         try await directory.adopt()
     }
 

@@ -22,14 +22,19 @@ struct KnownCluster: Sendable {
         let listed = setup.configuration.members(asSeenBy: setup.own)
         var (formation, members) = (storage.formation, storage.members)
         let directory = storage.directory
-        if let sign = storage.signOfRestore, !directory.isMoved { setup.logger.warning("\(restored(storage, sign))") }
+        if let evidence = storage.verdict.evidence, !directory.isMoved {
+            setup.logger.warning("\(restored(storage, evidence.description))")
+        }
         let (founders, loss) = try await mesh?.search(setup, storage) ?? (nil, nil)
-        var notice = (storage.signOfRestore ?? loss).map { restored(storage, $0) }
-        if notice != nil, directory.isMoved {
+        let notice: String?
+        switch storage.verdict.admission(reportedLoss: loss, isMoved: directory.isMoved) {
+        case .original: notice = nil
+        case .moved:
             let text = "an operator has declared \(directory.path) moved: it counts as the original"
             setup.logger.notice("\(text)")
             notice = text
-        } else if notice != nil {
+        case .restored(let reason):
+            notice = restored(storage, reason)
             try await storage.distrust()
         }
         try await storage.adopt()
@@ -53,10 +58,10 @@ struct KnownCluster: Sendable {
         )
     }
 
-    static func restored(_ storage: NodeStorage, _ sign: String) -> String {
+    static func restored(_ storage: NodeStorage, _ reason: String) -> String {
         let holes = storage.hasLostRecords ? mixed : ""
         return
-            "\(storage.directory.path) was restored or moved (\(sign)), and may lack what this node has "
+            "\(storage.directory.path) was restored or moved (\(reason)), and may lack what this node has "
             + "acknowledged. The node catches up before its votes count. Start all other members; if one is lost for "
             + "good, see `vencejo recover`\(holes)"
     }
@@ -91,7 +96,7 @@ extension ClusterSearch {
             let others = members.nodes.filter { $0.id != own }
             situation = .member(
                 others: Dictionary(uniqueKeysWithValues: others.map { ($0.id, $0.name) }),
-                isCopy: storage.signOfRestore != nil,
+                isCopy: storage.verdict.isClone,
                 isAlone: others.isEmpty && listed.count > 1
             )
         }
@@ -101,7 +106,7 @@ extension ClusterSearch {
             own: setup.own.id,
             node: own,
             cluster: storage.directory.record.cluster,
-            hasRebooted: storage.hasRebooted,
+            hasRebooted: storage.verdict.hasRebooted,
             now: now
         )
     }

@@ -108,7 +108,7 @@ struct NodeMesh: Sendable {
         let began = MonotonicClock.now()
         var (told, toldAt, hasLoss) = ("", Instant.zero, false)
         while true {
-            let isMoved = storage.signOfRestore != nil && storage.directory.isMoved
+            let isMoved = storage.verdict.isClone && storage.directory.isMoved
             let (step, search) = try await loop.submit({ [bootstrap] in bootstrap.step(isMoved: isMoved) }).get()
             if let loss = search.loss, !hasLoss {
                 hasLoss = true

@@ -89,4 +89,7 @@ package struct Recovery: Sendable {
     /// Sorted by group.
     package var replicas: [(group: GroupID, replica: RestoredReplica)] = []
     package var report = RecoveryReport()
+
+    /// The log is missing, or has lost records other than a torn tail.
+    package var hasHoles: Bool { report.isIncomplete || report.files == 0 || replicas.contains { $1.isFaulty } }
 }

@@ -7,14 +7,21 @@ import Primitives
 final class Clone {
     let node: SimulatedNode
     let image: DiskImage
+    fileprivate let directory: SimulatedDirectory
     fileprivate let process: DuplicateCheck.Process
     fileprivate var search: ClusterSearch
     /// The lives of the nodes that have accepted it, by index.
     fileprivate var links: [Int: UInt32] = [:]
 
-    fileprivate init(of node: SimulatedNode, _ image: DiskImage, _ search: ClusterSearch) {
+    fileprivate init(
+        of node: SimulatedNode,
+        _ image: DiskImage,
+        _ directory: SimulatedDirectory,
+        _ search: ClusterSearch
+    ) {
         self.node = node
         self.image = image
+        self.directory = directory
         self.search = search
         process = DuplicateCheck.Process(
             name: node.name,
@@ -34,11 +41,14 @@ extension Simulation {
         guard clone == nil, let control = latestControl, control.featureLevel >= 3, mayGoBack(node) else { return }
         node.image = nil
         node.wasCloned = true
+        var directory = image.directory
+        if options.planted != .trustCopy { directory.copyElsewhere() }
+        let verdict = directory.open(hasLogHoles: false)
         let others = control.members.filter { $0.id != node.id }
         let search = ClusterSearch(
             .member(
                 others: Dictionary(uniqueKeysWithValues: others.map { ($0.id, $0.name) }),
-                isCopy: options.planted != .trustCopy,
+                isCopy: verdict.isClone,
                 isAlone: false
             ),
             listed: control.members.map(\.name),
@@ -47,7 +57,7 @@ extension Simulation {
             cluster: control.cluster,
             now: now
         )
-        let made = Clone(of: node, image, search)
+        let made = Clone(of: node, image, directory, search)
         clone = made
         trace.line(now) { "a copy of node \(node.id) starts" }
         step(made)
@@ -103,7 +113,9 @@ extension Simulation {
         node.restore(clone.image)
         node.starts = clone.process.incarnation >> 32
         node.image = nil
+        node.directory = clone.directory
         node.doubt()
+        node.directory.adopt()
         sometimes.note(.copyTookOver)
         trace.line(now) { "a copy of node \(node.id) takes its place" }
         start(node)

@@ -7,6 +7,7 @@ import Primitives
 /// What a node's disk held at some time.
 struct DiskImage {
     let disk: SimulatedDisk
+    let directory: SimulatedDirectory
     let starts: UInt64
     let history: StartHistory
     let marks: [UInt8]
@@ -21,6 +22,7 @@ extension Simulation {
         guard node.isRunning, !node.isInDoubt, !node.isUnaware, let store = node.store else { return }
         node.image = DiskImage(
             disk: node.disk.fork(),
+            directory: node.directory,
             starts: node.starts,
             history: node.history,
             marks: node.savedMarks,
@@ -71,14 +73,13 @@ extension Simulation {
         if options.planted == .trustOldDisk {
             node.starts = starts
             node.doubt()
+            node.directory.adopt()
         } else if isBlockwise {
             // Nothing on the disk shows it, and the node is not told.
             node.isUnaware = true
-            node.hasRebooted = faultChance.chance(1, in: 2)
+            if faultChance.chance(1, in: 2) { node.directory.reboot() }
         } else {
-            // Files were copied back, which a real file system shows (`DirectorySeal`), and this one cannot.
-            node.doubt()
-            node.isUnconfirmed = true
+            node.directory.overwriteFiles()
         }
         sometimes.note(.turnedBack)
         trace.line(now) { "node \(node.id): the disk is restored from an image, block by block: \(node.isUnaware)" }

@@ -37,9 +37,7 @@ extension Simulation {
         for node in restored {
             guard let image = node.image else { preconditionFailure("a member of a quiet cluster has an image") }
             node.restore(image)
-            // Files were copied back, which a real file system shows (`DirectorySeal`), and this one cannot.
-            node.doubt()
-            node.isUnconfirmed = true
+            node.directory.overwriteFiles()
             restart(node, after: faultChance.milliseconds(20...1500))
         }
         guard wait(.seconds(120), "the restored cluster is quiet", { isQuiet }) else { return false }

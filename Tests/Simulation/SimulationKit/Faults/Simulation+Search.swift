@@ -4,16 +4,16 @@ import PeerProtocol
 import Primitives
 
 /// How a process that starts finds its cluster, and learns from others that its disk went back in time. The decisions
-/// are those of `ClusterSearch`, `StartHistory` and `PeerWatermarks`.
+/// are those of `DirectoryVerdict`, `ClusterSearch`, `StartHistory` and `PeerWatermarks`.
 extension Simulation {
     /// The node has opened its log. Its brokers begin when the search says so.
-    func search(_ node: SimulatedNode, _ recovery: Recovery) {
+    func search(_ node: SimulatedNode, _ recovery: Recovery, _ verdict: DirectoryVerdict) {
         let founders = nodes.filter { !$0.isSpare }
         var situation = node.isSpare ? ClusterSearch.Situation.joining : .founding
         if node.hasFounded || node.hasBelonged {
             let members = newestControl?.members.map { ($0.id, $0.name) } ?? founders.map { ($0.id, $0.name) }
             let others = Dictionary(uniqueKeysWithValues: members.filter { $0.0 != node.id })
-            situation = .member(others: others, isCopy: node.isUnconfirmed, isAlone: false)
+            situation = .member(others: others, isCopy: verdict.isClone, isAlone: false)
         }
         let search = ClusterSearch(
             situation,
@@ -21,11 +21,10 @@ extension Simulation {
             own: node.name,
             node: node.id,
             cluster: node.isSpare && !node.hasBelonged ? nil : newestControl?.cluster,
-            hasRebooted: node.hasRebooted,
+            hasRebooted: verdict.hasRebooted,
             now: now
         )
-        node.hasRebooted = false
-        node.bootstrap = (search, recovery)
+        node.bootstrap = (search, recovery, verdict)
         for waiting in nodes { stepSearch(waiting) }
         keepSearching(node, life: node.life)
     }
@@ -39,11 +38,11 @@ extension Simulation {
     }
 
     private func stepSearch(_ node: SimulatedNode) {
-        guard var search = node.bootstrap?.search, let recovery = node.bootstrap?.recovery else { return }
+        guard case (var search, let recovery, let verdict)? = node.bootstrap else { return }
         if case .wait = search.step(at: now) {
             for peer in nodes where peer !== node { introduce(node, &search, to: peer) }
         }
-        node.bootstrap = (search, recovery)
+        node.bootstrap = (search, recovery, verdict)
         switch search.step(at: now) {
         case .wait: return
         case .refuse(let reason):
@@ -56,13 +55,16 @@ extension Simulation {
             node.hasFounded = true
         case .enter:
             if let loss = search.loss {
-                learn(node, loss)
-                node.history.distrust()
-                sometimes.note(.lossToldAtStart)
+                checkReportedLoss(loss, at: node)
+                if !verdict.isClone { sometimes.note(.lossToldAtStart) }
             }
         }
         node.bootstrap = nil
-        node.isUnconfirmed = false
+        if case .restored = verdict.admission(reportedLoss: search.loss, isMoved: false) {
+            node.doubt()
+            node.history.distrust()
+        }
+        node.directory.adopt()
         begin(node, recovery)
     }
 
@@ -113,18 +115,17 @@ extension Simulation {
     func refused(_ node: SimulatedNode, _ reason: String) {
         trace.line(now) { "node \(node.id) is refused: \(reason)" }
         guard reason.hasPrefix(DuplicateCheck.wentBack) else { return }
-        learn(node, reason)
-        node.isUnconfirmed = true
+        checkReportedLoss(reason, at: node)
+        node.doubt()
         sometimes.note(.lossToldLater)
         crash(node, .kill)
         restart(node, after: .milliseconds(50))
     }
 
-    private func learn(_ node: SimulatedNode, _ loss: String) {
+    private func checkReportedLoss(_ loss: String, at node: SimulatedNode) {
         trace.line(now) { "node \(node.id) learns: \(loss)" }
         if !node.isUnaware, !node.isInDoubt, !node.wasCloned {
             fail("node \(node.id) is told of a loss, and nobody restored or copied its disk: \(loss)")
         }
-        node.doubt()
     }
 }

@@ -32,9 +32,9 @@ final class SimulatedNode {
     var starts: UInt64 = 0
     var history = StartHistory()
     var hasFounded = false
-    var hasRebooted = false
+    var directory = SimulatedDirectory()
     /// While the process has opened its log, and has no brokers yet.
-    var bootstrap: (search: ClusterSearch, recovery: Recovery)?
+    var bootstrap: (search: ClusterSearch, recovery: Recovery, verdict: DirectoryVerdict)?
     /// What the process knows about those of other nodes, and what its disk has of that.
     var duplicates = DuplicateCheck()
     var marks = PeerWatermarks()
@@ -90,10 +90,8 @@ final class SimulatedNode {
     var isUnaware = false
     /// A second process has had the node's identity.
     var wasCloned = false
-    /// The node knows that its disk was restored, and not all logs have caught up with their leaders yet.
-    var isInDoubt = false
-    /// The next start has to meet all members first.
-    var isUnconfirmed = false
+    /// The node knows that its disk was restored, or will see it at startup, and its logs have not all caught up yet.
+    var isInDoubt: Bool { directory.isOverwritten || directory.doubt == .all }
     var settledShards: Set<Int> = []
     /// Groups whose replica is damaged here.
     var faultyGroups: [GroupID] = []
@@ -137,13 +135,15 @@ final class SimulatedNode {
     func restore(_ image: DiskImage) {
         disk.restore(image.disk)
         (starts, history, savedMarks) = (image.starts, image.history, image.marks)
-        (isInDoubt, isUnconfirmed) = (false, false)
+        directory = image.directory
+        isUnaware = false
         wasTampered = true
     }
 
     /// From now on, the node's brokers begin with logs that may lack what it has acknowledged.
     func doubt() {
-        (isInDoubt, isUnaware) = (true, false)
+        directory.distrust()
+        isUnaware = false
         settledShards = []
     }
 

@@ -45,9 +45,10 @@ extension Simulation {
         }
         noteRecovery(node, recovery.report)
         oracle.checkRecovery(node, recovery, simulation: self)
-        if node.isInDoubt { node.history.distrust() }
+        let verdict = node.directory.open(hasLogHoles: recovery.hasHoles)
+        if verdict.record.doubt == .all { node.history.distrust() }
         node.marks = PeerWatermarks(decoding: node.savedMarks)
-        search(node, recovery)
+        search(node, recovery, verdict)
     }
 
     /// Makes the brokers of a node that has found its cluster.
@@ -89,7 +90,7 @@ extension Simulation {
             }
             if node.isInDoubt {
                 settings.agreedFeatureLevel = latestControl?.featureLevel ?? 1
-                settings.doubt = options.planted == .trustOldDisk ? .none : .all
+                settings.doubt = options.planted == .trustOldDisk ? .none : node.directory.doubt
                 settings.hasLostRecords = settings.doubt == .all
             }
             // To a lease, this is the same as a clock that runs up to 5 % faster or slower than the true time.
@@ -351,7 +352,7 @@ extension Simulation {
         case .caughtUp(let shard):
             node.settledShards.insert(shard)
             guard node.settledShards.count == node.brokers.count else { return }
-            node.isInDoubt = false
+            node.directory.endDoubt()
             sometimes.note(.caughtUp)
         case .agreed(let agreed): if agreed.revision > node.agreed?.revision ?? 0 { node.agreed = agreed }
         case .members(_, _, let level): node.agreedLevel = max(node.agreedLevel, level)
