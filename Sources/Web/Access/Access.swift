@@ -1,9 +1,9 @@
 import Rooms
 
-/// Who may do what.
+/// The access control rules for rooms.
 package enum Access {
-    /// Why somebody may not do something in a room whose namespace has these rules; nil when he may. Every way in asks
-    /// here, so that none is wider than another.
+    /// Returns why the action is denied under the rules of the room's namespace, or nil if it is allowed. All protocols
+    /// call this, so that none is more permissive than another.
     package static func decide(
         _ identity: Identity,
         _ action: Action,
@@ -41,13 +41,13 @@ package enum Access {
     }
 }
 
-/// What a namespace says of clients.
+/// The access settings of a namespace.
 package struct AccessRules: Equatable, Sendable {
     package static let anonymousRole = "anonymous"
     /// Stands for every user in a list of roles, if access is denied by default.
     package static let anyRole = "*"
 
-    /// Clients have tokens that say who they are. Rooms whose names say so then belong to users:
+    /// Clients are authenticated. A room's name can then restrict it to certain users:
     ///
     ///     #ann            only ann
     ///     dm#ann,bob      only ann and bob
@@ -61,7 +61,7 @@ package struct AccessRules: Equatable, Sendable {
     private var anonymousReadRefusal: PolicyRefusal?
     private var anonymousPublishRefusal: PolicyRefusal?
 
-    /// Everybody may do everything but read what is another's.
+    /// Allows everything except reading another user's room.
     package init() {}
 
     /// Rules under which a room with a `$` is private, whether or not clients have tokens.
@@ -71,7 +71,7 @@ package struct AccessRules: Equatable, Sendable {
         return rules
     }
 
-    /// An empty list of roles is every user, or nobody with `deniesByDefault`.
+    /// An empty list of roles allows every user, or none with `deniesByDefault`.
     package init(
         anonymousSubscribe: Bool,
         anonymousPublish: Bool,
@@ -128,7 +128,7 @@ package struct AccessRules: Equatable, Sendable {
 extension RoomName {
     static let ownerMark = UInt8(ascii: "#")
 
-    /// The rest of the name is the user whose room it is.
+    /// The rest of the name is the user who owns the room.
     fileprivate var isPersonal: Bool { bytes.first == RoomName.ownerMark }
 
     /// The users after the last `#`, separated by commas. Nil if the room has no owners, such as `lang:c#`.

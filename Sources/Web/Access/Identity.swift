@@ -1,28 +1,28 @@
 import Primitives
 import Rooms
 
-/// Who asks for something, by whatever way in.
+/// The client behind a request, whatever its protocol.
 package struct Identity: Equatable, Sendable {
-    /// Empty: nobody in particular.
+    /// Empty for an anonymous client.
     package var user: [UInt8]
     /// A backend that knows the key of the server API.
     package var isBackend: Bool
-    /// A token proves who the client is. Without one, the user is only what the client says of itself, and the client
-    /// has the single role `anonymous`. That also holds for guests of a backend.
+    /// The identity is verified by a token. Otherwise `user` is only the client's own claim, and its single role is
+    /// `anonymous`. The same applies to clients that a backend admits as guests.
     package private(set) var isAuthenticated = false
     package private(set) var roles: [String] = []
-    /// The rooms that the client is in from the start, besides those that every client is in.
+    /// The rooms that the client is subscribed to on connect, in addition to those that every client gets.
     package private(set) var rooms: [RoomName] = []
-    /// What belongs to the client in single rooms.
+    /// The client's per-room data and permissions.
     package private(set) var details: [RoomName: RoomDetails] = [:]
     private var rights: [RoomRight] = []
     /// When the client needs a new token, in milliseconds since 1970. Nil: never.
     package private(set) var end: Timestamp?
-    /// What others see of the client besides its name: JSON, or empty.
+    /// Metadata that other clients see next to the user's name: JSON, or empty.
     package private(set) var info: [UInt8] = []
-    /// When the client has proved who it is. Nil: nobody knows.
+    /// When the client's credentials were issued. Nil if unknown.
     package private(set) var issued: Timestamp?
-    /// The address at the other end of its connection, for the audit log. Empty if there is none.
+    /// The client's IP address, for the audit log. Empty if there is none.
     package var address = ""
 
     package init(user: [UInt8] = [], isBackend: Bool = false) {
@@ -46,22 +46,22 @@ package struct Identity: Equatable, Sendable {
         if details[room]?.data.isEmpty == false { details[room]?.data = [] }
     }
 
-    /// The same client with the right to publish everywhere. It is for one decision about a room whose own token has
-    /// given that right.
+    /// The same client with permission to publish anywhere. Use it only for a single decision about a room whose
+    /// subscription token grants that permission.
     package var asPublisher: Identity {
         var widened = self
         widened.rights = [RoomRight(pattern: Glob(Array("*".utf8)), actions: [.publish])]
         return widened
     }
 
-    /// The room that only this user reads; nil for nobody in particular.
+    /// The room that only this user may read. Nil for an anonymous client.
     package var personalRoom: RoomName? { user.isEmpty ? nil : RoomName([RoomName.ownerMark] + user) }
 
-    /// The client is no proven user: it has no token, or one without a subject. It may do what anonymous clients may,
-    /// and what the roles and rooms in its token add.
+    /// The client is not an authenticated user: it has no token, or one without a subject. It has the permissions of
+    /// anonymous clients, plus those from the roles and rooms in its token.
     package var isGuest: Bool { !isAuthenticated || user.isEmpty }
 
-    /// The roles for which there are limits. A guest has one, too.
+    /// The roles under which the client counts towards per-role limits. A guest has one too.
     package var limitedRoles: [String] {
         !isAuthenticated || isGuest && roles.isEmpty ? [AccessRules.anonymousRole] : roles
     }
@@ -74,16 +74,16 @@ package struct Identity: Equatable, Sendable {
 }
 
 package enum Action: Sendable {
-    /// Subscribing, reading history, and keeping a place in it.
+    /// Subscribing, reading history, and keeping a cursor.
     case read
     case publish
-    /// Asking who is in the room. Whoever may read it may do this, too.
+    /// Querying who is in the room. Permission to read implies it.
     case presence
-    /// Using a named cursor that other users can move, too. The client also needs the right to read.
+    /// Using a named cursor that other users can move too. The client also needs permission to read.
     case shareCursor
 }
 
-/// A right that a token gives in some rooms, whatever their namespaces say.
+/// A permission that a token grants for certain rooms, regardless of their namespaces' rules.
 package struct RoomRight: Equatable, Sendable {
     package var pattern: Glob
     package var actions: Set<Action>

@@ -1,18 +1,18 @@
-/// Why a client was refused something in a room.
+/// Why a client's request in a room was refused.
 package enum PolicyRefusal: Int, CaseIterable, Sendable {
     /// `anonymous_subscribe` is false.
     case anonymousSubscribe
-    /// `subscribe_roles` does not have the client's role.
+    /// `subscribe_roles` does not list the client's role.
     case subscribeRole
     /// `anonymous_publish` is false.
     case anonymousPublish
-    /// `publish_roles` does not have the client's role.
+    /// `publish_roles` does not list the client's role.
     case publishRole
     /// `max_message_size`.
     case messageSize
     /// `publish_rate`.
     case publishRate
-    /// The room is another user's.
+    /// The room belongs to another user.
     case personalRoom
     /// `limits.publishes_per_user`.
     case userRate
@@ -20,7 +20,7 @@ package enum PolicyRefusal: Int, CaseIterable, Sendable {
     case privateRoom
     /// The namespace lists no roles, and `auth.default_access` is "deny".
     case notGranted
-    /// `shared_cursor_roles` does not have the client's role.
+    /// `shared_cursor_roles` does not list the client's role.
     case sharedCursor
     /// `limits.publishes_per_address`.
     case addressRate

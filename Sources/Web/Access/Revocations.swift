@@ -7,7 +7,7 @@ package struct Revocations: Equatable, Sendable {
 
     package init(_ times: [[UInt8]: Timestamp] = [:]) { self.times = times }
 
-    /// - Parameter issued: when the user has proved who he is. Nil: nobody knows, so it may have been before.
+    /// - Parameter issued: when the credentials were issued. If unknown (nil), they may predate the revocation.
     package func cover(_ user: [UInt8], since issued: Timestamp?) -> Bool {
         guard !times.isEmpty, let time = times[user] else { return false }
         return issued ?? 0 <= time

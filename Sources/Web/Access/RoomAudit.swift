@@ -1,12 +1,12 @@
 import Rooms
 
-/// Learns who uses rooms that are audited. Called on any thread, and returns at once.
+/// Records the use of audited rooms. It is called on any thread and must not block.
 package protocol RoomAudit: Sendable {
-    /// - Parameter refusal: why nothing was done. Nil: the client was allowed to do it.
+    /// - Parameter refusal: why the action was denied, or nil if it was allowed.
     func note(_ identity: Identity, _ action: Action, _ room: RoomName, refusal: PolicyRefusal?)
 }
 
-/// Learns of everything that is refused, in rooms and elsewhere.
+/// Records every denial, whether or not it concerns a room.
 package protocol DenialAudit: RoomAudit {
     /// A client was turned away or disconnected. `text` says who and why.
     func note(refusal: String, _ text: String)

@@ -1,30 +1,30 @@
 import Primitives
 import Rooms
 
-/// What a valid token says of its client.
+/// The claims of a valid token.
 package struct TokenClaims: Equatable, Sendable {
     package var user: [UInt8] = []
     package var roles: [String] = []
     /// Rooms that the client is subscribed to from the start, at most `roomsMax`.
     package var rooms: [RoomName] = []
-    /// What belongs to the client in single rooms, as far as there is something.
+    /// Per-room data and permissions, for the rooms that have any.
     package var details: [RoomName: RoomDetails] = [:]
     package var rights: [RoomRight] = []
     /// The only room that the token is for. Nil if it is for a connection.
     package var subscription: RoomName?
-    /// The only connection that a token for a subscription is for. Empty: any.
+    /// The connection that a subscription token is bound to. Empty if it is valid on any.
     package var connection: [UInt8] = []
     /// When the client needs a new token, in milliseconds since 1970. Nil: never.
     package var end: Timestamp?
-    /// What others see of the client in its publications: JSON, or empty.
+    /// Metadata attached to the client's publications: JSON, or empty.
     package var info: [UInt8] = []
-    /// What the client gets with the reply to its connect command: JSON, or other bytes. Empty: nothing.
+    /// Data for the connect reply: JSON or other bytes. May be empty.
     package var data: [UInt8] = []
-    /// When the token was issued. Nil: it does not say that.
+    /// When the token was issued. Nil if it does not say.
     package var issued: Timestamp?
-    /// A backend knows the client as nobody in particular. What is for users with a token is not for guests.
+    /// A backend admitted the client without naming a user. Guests do not get the permissions of authenticated users.
     package var isGuest = false
-    /// Claims that have no effect here, in words for the operator. They could only give more rights.
+    /// Unsupported claims, described for the operator. Ignoring them is safe, because they could only add permissions.
     package var ignored: [String] = []
 
     package static let roomsMax = 128
@@ -32,11 +32,11 @@ package struct TokenClaims: Equatable, Sendable {
     package init() {}
 }
 
-/// What a token, or a backend, says of a client in one room.
+/// The data and permissions that a token or a backend assigns to a client in one room.
 package struct RoomDetails: Equatable, Sendable {
-    /// What others see of the client in its publications to this room: JSON, or empty.
+    /// Metadata attached to the client's publications in this room: JSON, or empty.
     package var info: [UInt8] = []
-    /// What the client gets when it enters the room: JSON, or other bytes. Empty: nothing.
+    /// Data sent to the client when it joins the room: JSON or other bytes. May be empty.
     package var data: [UInt8] = []
     /// The client may publish to the room while it is in it, whatever the namespace says.
     package var mayPublish = false
@@ -50,32 +50,32 @@ package struct RoomDetails: Equatable, Sendable {
     package var isEmpty: Bool { info.isEmpty && data.isEmpty && !mayPublish }
 }
 
-/// Why a token was refused, in words for the developer of the program that made it.
+/// Why a token was refused, explained for the developer of the application that issued it.
 package struct TokenRefusal: Error, Equatable, Sendable {
     package enum Reason: Int, CaseIterable, Sendable {
-        /// It is no token, or its claims have the wrong types.
+        /// It is not a token, or its claims have the wrong types.
         case malformed
-        /// There is no key for it.
+        /// No signing key matches it.
         case key
         case signature
         case expired
-        /// It holds from a later time on.
+        /// It is not valid yet.
         case early
         case audience
         case issuer
-        /// It is another user's, or for another room.
+        /// It was issued for another user or room.
         case mismatch
-        /// An operator does not accept the user's earlier tokens any more.
+        /// An operator has revoked the user's earlier tokens.
         case revoked
     }
 
-    /// What lets the client in after all.
+    /// How the client can recover from the refusal.
     package enum Remedy: Sendable {
-        /// Whoever makes the tokens has made a mistake.
+        /// It cannot: the token's issuer has made a mistake.
         case nothing
-        /// Another token from the same backend, if that still knows the user.
+        /// Fetch a new token from the backend, provided that it still accepts the user.
         case newToken
-        /// The same token, a little later.
+        /// Retry with the same token a little later.
         case timeout
     }
 
@@ -83,7 +83,7 @@ package struct TokenRefusal: Error, Equatable, Sendable {
     package let text: String
     package let remedy: Remedy
 
-    /// - Parameter remedy: nil: what the reason suggests.
+    /// - Parameter remedy: nil selects the default for the reason.
     package init(_ reason: Reason, _ text: String, remedy: Remedy? = nil) {
         self.reason = reason
         self.text = text

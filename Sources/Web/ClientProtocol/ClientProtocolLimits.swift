@@ -2,7 +2,8 @@
 package struct ClientProtocolLimits: Sendable {
     /// The longest channel name in bytes.
     package var channel = 255
-    /// The longest of other names in bytes: client name and version, cursor, producer id, idempotency key, RPC method.
+    /// The maximum length of other names in bytes: client name and version, cursor, producer id, idempotency key, RPC
+    /// method.
     package var name = 255
     /// The deepest nesting of a message.
     package var depth = JSONScanner.maximumDepth

@@ -4,7 +4,7 @@ package struct DeadLetter {
 
     /// - Parameters:
     ///   - consumer: the name of the cursor, or empty.
-    ///   - reason: what the consumer has said of its last attempt. Nil if it was silent.
+    ///   - reason: the reason in the consumer's last `nack`. Nil if it did not respond.
     package init(
         room: ArraySlice<UInt8>,
         consumer: ArraySlice<UInt8>,

@@ -1,6 +1,6 @@
 import Primitives
 
-/// The value of a Redis key, as a room that mirrors the key has it.
+/// The value of a Redis key as it appears in a room that mirrors the key.
 package struct MirroredValue {
     package let json: [UInt8]
 

@@ -12,7 +12,7 @@ package struct OutgoingPublication: Equatable, Sendable {
     package var tags: ArraySlice<UInt8>
     /// The publisher, if clients may know it.
     package var info: ClientInfo?
-    /// Our extension: how often this consumer has been given the message, from the second time on. Omitted if 0.
+    /// Our extension: the number of the delivery attempt, set only on redeliveries. Omitted if 0.
     package var attempt: UInt64 = 0
     /// The row of a keyed room that it sets or removes.
     package var key: [UInt8]?
@@ -42,7 +42,7 @@ package struct OutgoingPublication: Equatable, Sendable {
 
     /// The publication as a webhook's receiver gets it.
     ///
-    /// - Parameter missed: how many publications before it were gone before they could be sent.
+    /// - Parameter missed: how many preceding publications were lost before they could be sent.
     package func json(in room: ArraySlice<UInt8>, missed: UInt64) -> [UInt8] {
         var out: [UInt8] = []
         var fields = MessageWriter(.json, &out)

@@ -1,8 +1,8 @@
-/// Our extension of `presence`: the part of the list that is wanted.
+/// Our extension of `presence`: which page of the list to return.
 package struct PageRequest: Equatable, Sendable {
-    /// What the result of the former page has named. 0 begins the list.
+    /// The cursor from the previous page's result, or 0 for the first page.
     package var cursor: UInt64
-    /// The most members. 0 asks for as many as the server allows.
+    /// The maximum number of members. 0 asks for as many as the server allows.
     package var limit: Int
 
     package init(cursor: UInt64 = 0, limit: Int = 0) {
@@ -10,8 +10,8 @@ package struct PageRequest: Equatable, Sendable {
         self.limit = limit
     }
 
-    /// A cursor is written like an epoch, because JavaScript's numbers have too few digits. Returns nil for a text that
-    /// no result has had.
+    /// A cursor is encoded as a string, like an epoch, because JavaScript numbers cannot hold 64 bits. Returns nil for
+    /// a string that the server cannot have issued.
     static func cursor(_ text: ArraySlice<UInt8>) -> UInt64? { text.isEmpty ? 0 : EpochText.parse(text) }
 
     /// Reads one member.

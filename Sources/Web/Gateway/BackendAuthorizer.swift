@@ -8,14 +8,14 @@ import SystemOpenSSL
 import Tokens
 import WebSocket
 
-/// Asks a backend who the clients of one shard are, as Centrifugo's connect proxy does. Confined to the shard's loop.
-/// Source: https://centrifugal.dev/docs/server/proxy#connect-proxy
+/// Authenticates the clients of one shard by calling a backend, as Centrifugo's connect proxy does. Confined to the
+/// shard's loop. Source: https://centrifugal.dev/docs/server/proxy#connect-proxy
 package final class BackendAuthorizer: ClientAuthorizer {
-    /// The names of the fields that the backend gets, in lower case.
+    /// The lower-case names of the headers that are forwarded to the backend.
     package struct Fields: Sendable {
-        /// From the request for the WebSocket.
+        /// From the upgrade request.
         private let passed: [String]
-        /// From the `headers` of the connect command, which browsers can write. The request's own come first.
+        /// From the `headers` of the connect command, which browsers can set. Real headers take precedence.
         private let emulated: Set<String>
 
         package init(passed: [String], emulated: [String] = []) {
@@ -27,7 +27,7 @@ package final class BackendAuthorizer: ClientAuthorizer {
             var chosen: [(name: String, value: String)] = []
             for field in client.command.headers {
                 let name = String(decoding: field.name, as: UTF8.self).lowercased()
-                // Nobody may add a line to the request.
+                // Prevents header injection.
                 let isLine = field.value.allSatisfy { $0 >= 0x20 && $0 != 0x7F || $0 == UInt8(ascii: "\t") }
                 if emulated.contains(name), isLine {
                     chosen.append((name, String(decoding: field.value, as: UTF8.self)))
@@ -35,7 +35,7 @@ package final class BackendAuthorizer: ClientAuthorizer {
             }
             let fields = client.head.fields
             for name in passed where fields.count(of: name) > 0 {
-                // A proxy may have added its own line behind the client's.
+                // A proxy may have added its own header after the client's.
                 let values = fields.list(name).map { String(decoding: $0, as: UTF8.self) }
                 let isList = fields.count(of: name) > 1
                 chosen.append((name, isList ? values.joined(separator: ", ") : fields.text(name) ?? ""))
@@ -59,7 +59,8 @@ package final class BackendAuthorizer: ClientAuthorizer {
         _ client: UnknownClient,
         _ done: @escaping (Result<TokenClaims, ConnectRefusal>) -> Void
     ) {
-        // A login that ends while the backend answers may still be in the answer.
+        // If the user logs out while the request is in flight, the backend may still accept the login. So the result is
+        // dated from the start of the request.
         let asked = WallClock.now()
         self.client.send(
             "POST",

@@ -17,7 +17,7 @@ package final class BackendProcedures: RemoteProcedures {
     private let client: HTTPClient
     private let headers: [(name: String, value: String)]
 
-    /// - Parameter apiKey: shows the backend that the user's name comes from a node. Empty: there is none.
+    /// - Parameter apiKey: proves to the backend that the user's name comes from a node. May be empty.
     package init(_ url: HTTPURL, apiKey: String, on shard: Shard) throws(OpenSSLError) {
         client = try HTTPClient(url, on: shard, repeats: false)
         headers = [("Content-Type", "application/json")] + (apiKey.isEmpty ? [] : [("X-API-Key", apiKey)])

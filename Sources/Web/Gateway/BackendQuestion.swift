@@ -29,7 +29,7 @@ struct BackendQuestion {
         JSONWriter.append(text: text, to: &members)
     }
 
-    /// Leaves an empty list out.
+    /// Omits an empty list.
     mutating func add(_ name: String, _ texts: [ArraySlice<UInt8>]) {
         guard !texts.isEmpty else { return }
         for (index, text) in texts.enumerated() {
@@ -53,7 +53,7 @@ extension BackendAnswer {
         }
     }
 
-    /// Returns what the response says beyond its status, as far as a line of the log can have it.
+    /// Returns details of the response beyond its status, shortened to fit a log line.
     private static func excerpt(of response: HTTPClient.Response) -> String {
         if let location = response.location { return "a redirect to \(location.prefix(200)), which is not followed" }
         let text = String(decoding: response.body.prefix(200), as: UTF8.self)

@@ -6,7 +6,7 @@ import Sessions
 /// Counts the WebSockets of each user, each role and each address at this node.
 package final class ConnectionCounts: ConnectionQuota {
     private enum Owner: Hashable {
-        /// IPv6 clients have a whole network, of which this is the first half.
+        /// The first 64 bits of an IPv6 address, because one client controls a whole /64 network.
         case network(UInt64)
         case address(IPAddress)
         case user([UInt8])
@@ -25,7 +25,7 @@ package final class ConnectionCounts: ConnectionQuota {
         deinit { places.leave(owners) }
     }
 
-    /// The place of a client that is not counted.
+    /// The permit of a client that no limit applies to.
     private final class Uncounted: ConnectionPlace {}
     private static let uncounted = Uncounted()
 
@@ -36,10 +36,10 @@ package final class ConnectionCounts: ConnectionQuota {
     private let taken = RankedLock(.registry, [Owner: Int]())
 
     /// - Parameters:
-    ///   - perAddress: 0: any number.
-    ///   - perUser: 0: any number.
-    ///   - roles: other limits for clients with certain roles.
-    ///   - proxies: machines whose word counts for the addresses of their clients. They have any number of places.
+    ///   - perAddress: 0 means unlimited.
+    ///   - perUser: 0 means unlimited.
+    ///   - roles: overrides for clients with certain roles.
+    ///   - proxies: trusted to report their clients' addresses. Their own connections are not limited.
     package init(perAddress: Int, perUser: Int, roles: RoleLimits = RoleLimits(), proxies: [IPNetwork]) {
         self.perAddress = perAddress
         self.perUser = perUser
@@ -69,7 +69,8 @@ package final class ConnectionCounts: ConnectionQuota {
         taken.withLock { taken in roles.names.map { ($0, taken[.role($0), default: 0]) } }
     }
 
-    /// Takes a place of each owner, or none. A limit of 0 is none. Those in `left` get a place back right afterwards.
+    /// Counts a connection for all owners or for none. A limit of 0 means unlimited. The owners in `left` are about to
+    /// release a connection.
     private func enter(
         _ wanted: [(owner: Owner, limit: Int)],
         leaving left: [Owner] = []
@@ -88,7 +89,7 @@ package final class ConnectionCounts: ConnectionQuota {
     private func leave(_ owners: [Owner]) {
         taken.withLock { taken in
             for owner in owners {
-                guard let count = taken[owner] else { preconditionFailure("more places are left than were taken") }
+                guard let count = taken[owner] else { preconditionFailure("more permits were released than acquired") }
                 taken[owner] = count > 1 ? count - 1 : nil
             }
         }

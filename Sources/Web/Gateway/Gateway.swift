@@ -20,7 +20,7 @@ package final class Gateway: Sendable {
 
     /// Binds the port and starts to accept connections. `shards` must have been started.
     ///
-    /// - Parameter tls: the certificates for clients that use TLS. Nil: none can.
+    /// - Parameter tls: the certificates for TLS clients. Nil disables TLS.
     package static func open(
         host: String,
         port: Int,

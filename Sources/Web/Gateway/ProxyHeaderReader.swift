@@ -3,7 +3,7 @@ import NIOCore
 import Primitives
 import Sessions
 
-/// Reads the header with which a proxy begins a connection, and then leaves the stream to the client's handler.
+/// Reads the PROXY protocol header at the start of a connection, then hands the stream to the client's handler.
 /// Confined to its shard's loop.
 final class ProxyHeaderReader: ByteStreamHandler {
     private static let refusal = {
@@ -27,7 +27,7 @@ final class ProxyHeaderReader: ByteStreamHandler {
         do {
             guard let found = try ProxyHeader.parse(UnsafeRawBufferPointer(bytes)) else { return 0 }
             header = found
-            // Without its address, the client would be taken for the proxy.
+            // Without its address, the client would be mistaken for the proxy.
             stream.proxiedAddress = try found.client.map { try SocketAddress(ipAddress: $0.address, port: $0.port) }
         } catch {
             stream.write(ProxyHeaderReader.refusal)

@@ -45,7 +45,7 @@ package final class RESPShard: @unchecked Sendable {
         if let remote = stream.remoteAddress, let host = remote.ipAddress, let port = remote.port {
             address = host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
         }
-        return TLSStream.accept(stream, tls, refusal: "-ERR this port needs TLS, as by redis-cli --tls\r\n") {
+        return TLSStream.accept(stream, tls, refusal: "-ERR this port needs TLS, for example redis-cli --tls\r\n") {
             edge.accept($0, listener, address: address, isShort: isShortOfDescriptors)
         }
     }

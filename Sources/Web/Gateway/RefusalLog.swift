@@ -2,7 +2,7 @@ import Locks
 import Primitives
 import Sessions
 
-/// Decides when a line that many could cause may be written again.
+/// Rate-limits a log line that many clients could trigger.
 package struct SeldomLine: Sendable {
     private static let pause = Interval.seconds(60)
 
@@ -11,7 +11,7 @@ package struct SeldomLine: Sendable {
 
     package init() {}
 
-    /// Returns how many were left out since the last line, or nil if this one is left out, too.
+    /// Returns how many lines were suppressed since the last one, or nil if this one is suppressed too.
     package mutating func take(at now: Instant) -> Int? {
         guard next <= now else {
             unwritten += 1
@@ -22,7 +22,7 @@ package struct SeldomLine: Sendable {
     }
 }
 
-/// Writes at most one line a minute for each reason for which clients are turned away, whoever tries how often.
+/// Logs why clients are refused: at most one line a minute per reason, however many attempts there are.
 package final class RefusalLog: ClientRefusalLog {
     /// One for each reason, and one for clients that are accepted.
     private let rows = RankedLock(.registry, [SeldomLine](repeating: SeldomLine(), count: allReasons + 1))
@@ -45,7 +45,7 @@ package final class RefusalLog: ClientRefusalLog {
 
     private func note(_ row: Int, _ refusal: ClientRefusal?, at now: Instant, _ text: () -> String) {
         guard let unwritten = rows.withLock({ $0[row].take(at: now) }) else { return }
-        // Anybody may have written parts of it, and must not begin a line of the log.
+        // Parts of the text come from the client, which must not be able to forge log lines.
         let scalars = text().unicodeScalars.map { scalar in
             switch scalar.properties.generalCategory {
             case .control, .format, .lineSeparator, .paragraphSeparator: Unicode.Scalar(0xFFFD)!

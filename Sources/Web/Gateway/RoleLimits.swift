@@ -3,9 +3,9 @@ import Access
 /// Limits for clients with certain roles.
 package struct RoleLimits: Sendable {
     package struct Row: Sendable {
-        /// WebSockets of all clients with the role. 0: any number.
+        /// The limit on the WebSockets of all clients with the role. 0 means unlimited.
         fileprivate let connections: Int
-        /// For each user. 0: as for everybody.
+        /// Per user. 0 selects the general limit.
         fileprivate let connectionsPerUser: Int
         fileprivate let publishesPerUser: Int
         fileprivate let publishesPerAddress: Int
@@ -34,7 +34,7 @@ package struct RoleLimits: Sendable {
         rows.isEmpty ? [] : Set(identity.limitedRoles).compactMap { role in rows[role].map { (role, $0.connections) } }
     }
 
-    /// The largest limit of the user's roles, or that for everybody.
+    /// The highest limit among the user's roles, or else the general one.
     package func connectionsPerUser(_ identity: Identity, else general: Int) -> Int {
         largest(\.connectionsPerUser, identity) ?? general
     }

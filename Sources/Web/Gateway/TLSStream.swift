@@ -3,10 +3,10 @@ import Locks
 import Primitives
 import SystemOpenSSL
 
-/// The certificates that clients see. They can be exchanged at any time, and new connections use them.
+/// The certificates presented to clients. They can be rotated at any time, which affects new connections.
 package final class ClientTLS: Sendable {
     private let context: RankedLock<TLSContext>
-    /// Clients of other machines may not do without TLS.
+    /// Remote clients must use TLS.
     let isRequired: Bool
 
     package init(_ context: TLSContext, isRequired: Bool) {
@@ -18,8 +18,8 @@ package final class ClientTLS: Sendable {
     package var current: TLSContext { context.withLock { $0 } }
 }
 
-/// A connection of a client that speaks TLS, or does not: its first byte tells. The first byte of TLS is 22, which
-/// begins neither a request in HTTP nor a command in RESP. So clients with and without TLS use the same port.
+/// A client connection that detects TLS from its first byte. A TLS handshake starts with 22, which no HTTP request or
+/// RESP command does, so TLS and plaintext clients can share a port.
 ///
 /// Confined to its shard's loop.
 final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked Sendable {
@@ -34,7 +34,7 @@ final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked Sendable 
 
     private let stream: ByteStream
     private let tls: ClientTLS
-    /// What a client without TLS is told if it needs TLS.
+    /// The response to a plaintext client if TLS is required.
     private let refusal: [UInt8]
     private var security = Security.unknown
     private var handler: (any ByteStreamHandler)?
@@ -44,7 +44,7 @@ final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked Sendable 
     private var isOffering = false
     /// The input will be offered in a later task.
     private var isOfferDue = false
-    /// Why the connection was closed while the handler was handling input. It is told afterwards.
+    /// Why the connection was closed while the handler was handling input. The handler is notified afterwards.
     private var endedWhileOffering: StreamCloseReason?
 
     private init(_ stream: ByteStream, _ tls: ClientTLS, refusal: String) {
@@ -80,7 +80,7 @@ final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked Sendable 
         }
     }
 
-    /// Returns false if the connection was ended.
+    /// Returns false if the connection was closed.
     private func choose(_ first: UInt8) -> Bool {
         if first == TLSStream.handshake {
             // This can only fail if there is no memory.
@@ -91,7 +91,7 @@ final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked Sendable 
             security = .encrypted(session)
             return true
         }
-        // Programs on this machine may do without TLS: health checks, a proxy, and the command line.
+        // Local clients may use plaintext: health checks, a proxy, and the command line.
         guard !tls.isRequired || stream.isSocketLocal else {
             stream.write(refusal)
             stream.finish(linger: .seconds(1))
@@ -107,7 +107,7 @@ final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked Sendable 
         do throws(OpenSSLError) {
             try session.receive(bytes, into: &plain)
         } catch {
-            // The peer is told why, if TLS has words for it.
+            // Sends the TLS alert, if there is one.
             stream.write(session.takeOutput())
             return stream.finish(linger: .seconds(1))
         }
@@ -118,7 +118,7 @@ final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked Sendable 
         finishIfEnded()
     }
 
-    /// Many clients say that they have ended, and keep the connection until the node says the same.
+    /// Many clients send close_notify and keep the connection open until the node sends its own.
     private func finishIfEnded() {
         guard hasPeerEnded || stream.hasEnded else { return }
         guard !owesAnswer else { return stream.endInput() }
@@ -188,7 +188,7 @@ final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked Sendable 
     var peerAddress: String { stream.peerAddress }
 
     func write(_ bytes: [UInt8]) {
-        // A connection that is refused before its first byte is closed without a word, as the client may speak TLS.
+        // A connection that is refused before its first byte is closed silently, because the client may speak TLS.
         if case .unknown = security { return }
         guard case .encrypted(let session) = security else { return stream.write(bytes) }
         do throws(OpenSSLError) {

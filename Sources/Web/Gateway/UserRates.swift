@@ -10,8 +10,8 @@ package final class UserRates: PublishQuota {
     private let buckets = RankedLock(.registry, RateBuckets<[UInt8]>())
 
     /// - Parameters:
-    ///   - perSecond: 0: any number.
-    ///   - roles: other limits for users with certain roles.
+    ///   - perSecond: 0 means unlimited.
+    ///   - roles: overrides for users with certain roles.
     package init(perSecond: Int, roles: RoleLimits = RoleLimits()) {
         self.perSecond = perSecond
         self.roles = roles

@@ -6,7 +6,7 @@ import Sessions
 import SystemOpenSSL
 import WebSocket
 
-/// Posts a room's messages to an address, signed as Standard Webhooks describes it. Confined to the shard's loop.
+/// Posts a room's messages to a URL, signed according to Standard Webhooks. Confined to the shard's loop.
 /// Source: https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md
 package final class Webhook: EventReceiver {
     private let name: String
@@ -18,7 +18,7 @@ package final class Webhook: EventReceiver {
         self.name = name
         self.key = key
         self.timeout = timeout
-        // After a 302 or 303, a page that answers the GET would pass for a receiver that has taken the events.
+        // A 302 or 303 turns the POST into a GET, whose success would be mistaken for delivery of the events.
         client = try HTTPClient(url, on: shard, followsRedirects: false)
     }
 

@@ -5,15 +5,14 @@ import Primitives
 import SystemOpenSSL
 import WebSocket
 
-/// Sends requests to one address, such as a backend's or an identity provider's. Connections are kept for the next
-/// requests.
+/// Sends requests to one URL, such as a backend's or an identity provider's, over a pool of keep-alive connections.
 ///
 /// Confined to its shard's loop.
 package final class HTTPClient: @unchecked Sendable {
     package struct Response: Sendable {
         package let status: UInt16
         package let body: [UInt8]
-        /// Where a redirect leads that was not followed.
+        /// The target of a redirect that was not followed.
         package var location: String?
     }
 
@@ -24,7 +23,7 @@ package final class HTTPClient: @unchecked Sendable {
 
     package typealias Done = (Result<Response, Failure>) -> Void
 
-    /// More requests at the same time wait for a connection, up to `waitingMax`.
+    /// Further concurrent requests wait for a connection, up to `waitingMax`.
     private static let connectionsMax = 64
     private static let waitingMax = 10_000
     static let bodyMax = 1 << 20
@@ -43,10 +42,10 @@ package final class HTTPClient: @unchecked Sendable {
     /// For redirects from `http://` to `https://`.
     private var secured: HTTPClient?
 
-    /// Trusts the authorities of the system. Throws if they cannot be read.
+    /// Trusts the system's certificate authorities. Throws if they cannot be loaded.
     ///
-    /// - Parameter repeats: a request is sent again if a kept connection closes without an answer. The server has
-    ///   usually closed it for being idle, but it may also have died after doing the work.
+    /// - Parameter repeats: retry a request if a reused connection closes without a response. Usually the server closed
+    ///   it for being idle, but it may also have crashed after doing the work.
     package init(
         _ url: HTTPURL,
         on shard: Shard,
@@ -62,7 +61,7 @@ package final class HTTPClient: @unchecked Sendable {
 
     /// Sends a request, and follows redirects on the same host. `done` is called once, on the loop.
     ///
-    /// - Parameter headers: a field replaces an earlier one of the same name, and those that the client has by itself.
+    /// - Parameter headers: each one replaces an earlier or default header of the same name.
     package func send(
         _ method: String,
         headers: [(name: String, value: String)] = [],
@@ -85,7 +84,8 @@ package final class HTTPClient: @unchecked Sendable {
         }
     }
 
-    /// Returns nil if the redirect leads to somebody else, who must not get the fields of the request, or gives up TLS.
+    /// Returns nil if the redirect downgrades from TLS, or leads to another server, which must not see the request's
+    /// headers.
     private func follow(_ location: String, from message: HTTPMessage) -> (client: HTTPClient, target: String)? {
         guard let next = url.at(message.target)?.following(location), next.host.lowercased() == url.host.lowercased()
         else { return nil }
@@ -97,7 +97,7 @@ package final class HTTPClient: @unchecked Sendable {
 
     private func send(_ message: HTTPMessage, until deadline: Instant, _ done: @escaping Done) {
         guard waiting.count < HTTPClient.waitingMax else {
-            return done(.failure(Failure("\(url.authority): too many requests wait for it")))
+            return done(.failure(Failure("\(url.authority): too many requests are waiting")))
         }
         let request = HTTPRequestUnderWay(message.encoded(host: url.authority), done)
         let left = deadline - MonotonicClock.now()
@@ -105,7 +105,7 @@ package final class HTTPClient: @unchecked Sendable {
             [weak request, url] in
             guard let request else { return }
             request.end(.failure(Failure("\(url.authority) has not answered in time")))
-            // The answer may never come, and would keep the connection from others.
+            // The response may never arrive, and waiting for it would tie up the connection.
             request.connection?.abandon()
         }
         waiting.append(request)
@@ -144,7 +144,7 @@ package final class HTTPClient: @unchecked Sendable {
         }
     }
 
-    /// Without any connection, all requests would fail for the same reason, each after as long a time.
+    /// If no connection is open, all waiting requests would fail for the same reason, each after the same delay.
     private func failed(_ reason: String) {
         connections -= 1
         guard connections == 0 else { return }
@@ -160,7 +160,7 @@ package final class HTTPClient: @unchecked Sendable {
         advance()
     }
 
-    /// A request on a kept connection that the server has just closed is sent again on another one.
+    /// If the server has just closed a reused connection, its request is retried on another one.
     func ended(_ connection: HTTPConnection, unanswered request: HTTPRequestUnderWay?) {
         idle.removeAll { $0 === connection }
         connections -= 1
@@ -171,11 +171,11 @@ package final class HTTPClient: @unchecked Sendable {
     var name: String { url.authority }
 }
 
-/// A request that has no answer yet.
+/// A request that is waiting for its response.
 final class HTTPRequestUnderWay: @unchecked Sendable {
     let bytes: [UInt8]
     var alarm: Scheduled<Void>?
-    /// That on which it was sent.
+    /// The connection on which it was sent.
     weak var connection: HTTPConnection?
     private var done: HTTPClient.Done?
 

@@ -12,7 +12,7 @@ final class HTTPConnection: ByteStreamHandler, @unchecked Sendable {
     /// An earlier request was answered.
     private var isUsed = false
 
-    // The response that arrives.
+    // The part of the response received so far.
     private var input: [UInt8] = []
     private var parser = HTTPResponseParser()
     private var head: HTTPResponseHead?
@@ -54,7 +54,7 @@ final class HTTPConnection: ByteStreamHandler, @unchecked Sendable {
             input.append(contentsOf: bytes)
         }
         do throws(HTTPError) { try read(atEnd: false) } catch { fail(error.reason) }
-        // Nobody has asked for this. It must not be the answer to the next request.
+        // Unsolicited data must not be mistaken for the response to the next request.
         if request == nil, !input.isEmpty { stream.close() }
         return bytes.count
     }
@@ -71,7 +71,7 @@ final class HTTPConnection: ByteStreamHandler, @unchecked Sendable {
                 guard let found = try result.get() else { return }
                 input.removeFirst(found.byteCount)
                 self.parser = HTTPResponseParser()
-                // Responses such as 100 announce another one.
+                // Informational responses (1xx) are followed by the final one.
                 if found.status.rawValue >= 200 { begin(found) }
                 continue
             }
@@ -122,7 +122,7 @@ final class HTTPConnection: ByteStreamHandler, @unchecked Sendable {
         var response = HTTPClient.Response(status: head.status.rawValue, body: body)
         if [301, 302, 303, 307, 308].contains(response.status) { response.location = head.fields.text("location") }
         answered?.end(.success(response))
-        // A server that sends more than it was asked for is not understood.
+        // Extra bytes after the response make the connection unsafe to reuse.
         guard input.isEmpty, !head.fields.hasToken("close", in: "connection"), stream.isOpen else {
             return stream.close()
         }
@@ -131,7 +131,7 @@ final class HTTPConnection: ByteStreamHandler, @unchecked Sendable {
 
     // MARK: End
 
-    /// Its request has waited too long.
+    /// Called when its request has timed out.
     func abandon() {
         request = nil
         stream.close()

@@ -1,7 +1,7 @@
 /// A request before it is sent.
 struct HTTPMessage {
-    /// These say how a request is sent, which only the client knows. `Accept-Encoding` would bring answers that it
-    /// cannot read.
+    /// Callers cannot set these headers, which describe how the client transmits a request. `Accept-Encoding` would
+    /// invite responses that it cannot decode.
     private static let own: Set<String> = [
         "accept-encoding", "connection", "content-length", "expect", "host", "keep-alive", "proxy-connection", "te",
         "trailer", "transfer-encoding", "upgrade",
@@ -9,7 +9,7 @@ struct HTTPMessage {
 
     private var method: String
     private(set) var target: String
-    /// Each name once, as servers may refuse a request with two fields of one name, such as `User-Agent`.
+    /// Names are unique, because servers may refuse a request with a duplicate header such as `User-Agent`.
     private let fields: [(name: String, value: String)]
     private var body: [UInt8]
 
@@ -27,7 +27,7 @@ struct HTTPMessage {
     }
 
     /// Returns the request that follows a redirect with this status. 302 and 303 lead to a page, such as a login. The
-    /// others say that the address has changed.
+    /// others say that the URL has changed.
     func redirected(to target: String, by status: UInt16) -> HTTPMessage {
         var next = self
         next.target = target

@@ -46,7 +46,7 @@ export class Outbox {
     if (data === undefined) throw new TypeError("a message needs data");
     const keys = this.#keys();
     if (keys.length >= this.#limit) throw new RangeError(`${this.#limit} messages are waiting already`);
-    // Keys sort by time, which must not go back when somebody sets the clock.
+    // Keys sort by time, which must not go backwards when the clock is adjusted.
     const newest = parseInt(keys.at(-1)?.slice(this.#prefix.length) ?? 0);
     this.#lastTime = Math.max(Date.now(), this.#lastTime + 1, newest + 1);
     const id = Array.from(crypto.getRandomValues(new Uint32Array(4)), (part) => part.toString(36)).join("-");
@@ -91,7 +91,7 @@ export class Outbox {
     }
   }
 
-  // One message at a time: if the first were refused for a moment and the second accepted, they would change places.
+  // One message at a time: if the first failed temporarily and the second succeeded, they would be reordered.
   async #send() {
     if (this.#isSending) return;
     this.#isSending = true;
@@ -119,7 +119,7 @@ export class Outbox {
       const reply = message ? await this.#client.rpc("vencejo.publish", message) : {};
       this.#finish(key)?.resolve(reply.data);
     } catch (error) {
-      // Codes below 100 are the SDK's own: a timeout, or a connection that has closed. With 108, the node's program is
+      // Codes below 100 are the SDK's own: a timeout, or a connection that has closed. With 108, the node's version is
       // too old for this call.
       if (error.temporary || !(error.code > 100) || error.code === 108) return false;
       this.#finish(key)?.reject(error);

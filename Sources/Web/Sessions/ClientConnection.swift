@@ -9,7 +9,7 @@ package final class ClientConnection: ByteStreamHandler {
     /// The decision that was made when the connection was accepted.
     enum Admission {
         case open
-        /// The node is crowded. The client is sent to another node if one has room.
+        /// The node is above `redirectAbove`. The client is redirected if another node has capacity.
         case redirected
         /// Every request is answered with 307 or 503.
         case refused
@@ -25,7 +25,7 @@ package final class ClientConnection: ByteStreamHandler {
 
     let edge: ClientEdge
     let stream: any ByteStreamOutput
-    /// The index and generation in the edge's table of connections.
+    /// The index and generation in the `ConnectionRegistry`.
     let entry: TimerWheel.Entry
     let admission: Admission
     let acceptedAt: Instant
@@ -33,13 +33,13 @@ package final class ClientConnection: ByteStreamHandler {
     private var state = State.closing
     private(set) var lastHeard: Instant
     private(set) var isReadingPaused = false
-    /// The stream's last report.
+    /// As last reported by the stream.
     private(set) var isWritable = true
     /// When the timer wheel checks this connection next.
     var armed = Instant.distantFuture
-    /// What the client has taken of the node's quota, while it has a WebSocket.
+    /// The permits of the node's quota that the client holds while it has a WebSocket.
     private var places: (address: (any ConnectionPlace)?, identity: (any ConnectionPlace)?) = (nil, nil)
-    /// The same for the cluster's quotas: by the row of a namespace, and under nil for its user and roles.
+    /// The same for cluster-wide quotas, by namespace index. The key nil holds the permit for the user and roles.
     private var clusterPlaces: [Int32?: any ConnectionPlace] = [:]
     /// The close code for the metrics. Nil if the connection was never a WebSocket.
     private var closeCode: UInt16?
@@ -63,14 +63,14 @@ package final class ClientConnection: ByteStreamHandler {
         edge.add(session)
     }
 
-    /// Takes a place of the client's address. Returns false if there is none left.
+    /// Acquires a permit for the client's address. Returns false if the limit is reached.
     func takePlace(forwarded: [String]) -> Bool {
         guard let quota = edge.configuration.quota else { return true }
         places.address = quota.place(at: stream.peerAddress, forwarded: forwarded)
         return places.address != nil
     }
 
-    /// Takes a place of the user and its roles. Returns false if there is none left, and keeps the former one.
+    /// Acquires a permit for the user and roles. If a limit is reached, returns false and keeps the previous permit.
     func takePlace(of identity: Identity) -> Bool {
         let (quota, clusterQuota) = (edge.configuration.quota, edge.configuration.clusterQuota)
         let place = quota?.place(of: identity, insteadOf: places.identity)
@@ -83,14 +83,14 @@ package final class ClientConnection: ByteStreamHandler {
         return true
     }
 
-    /// Takes a place in a namespace, unless the connection has one. Returns false if there is none left.
+    /// Acquires a permit for a namespace, unless the connection has one. Returns false if the limit is reached.
     func takePlace(inNamespace row: Int32) -> Bool {
         guard let quota = edge.configuration.clusterQuota, clusterPlaces[row] == nil else { return true }
         clusterPlaces[row] = quota.place(inNamespace: edge.namespaces.prefix(row))
         return clusterPlaces[row] != nil
     }
 
-    /// Gives the place in a namespace back, unless one of the client's remaining rooms needs it.
+    /// Releases the permit for a namespace, unless one of the client's remaining rooms needs it.
     func releasePlace(inNamespace row: Int32, keeping rooms: [ClientSession.Membership]) {
         guard clusterPlaces[row] != nil, !rooms.contains(where: { $0.namespace == row && !$0.followsRoster }) else {
             return
@@ -173,8 +173,8 @@ package final class ClientConnection: ByteStreamHandler {
 
     // MARK: End
 
-    /// Ends the connection. All written data is sent, and the peer has time to read it, unless `waitsForPeer` is false.
-    /// `code` is the close code for the metrics.
+    /// Closes the connection. All written data is sent, and the peer has time to read it, unless `waitsForPeer` is
+    /// false. `code` is the close code for the metrics.
     func end(code: UInt16? = nil, waitsForPeer: Bool) {
         if let code { closeCode = code }
         leave()
@@ -209,7 +209,7 @@ package final class ClientConnection: ByteStreamHandler {
 
     // MARK: Drain
 
-    /// Begins to drain the connection. Idle HTTP connections are closed. A request that was started is answered, and
+    /// Starts draining the connection. Idle HTTP connections are closed. A request that was started is answered, and
     /// its connection is closed afterwards. Returns the session that the drain has to wait for, if there is one.
     func beginLeaving() -> ClientSession? {
         switch state {
@@ -224,7 +224,7 @@ package final class ClientConnection: ByteStreamHandler {
         }
     }
 
-    /// Closes the connection at once. Returns true if this interrupts a session or a request.
+    /// Closes the connection immediately. Returns true if this interrupts a session or a request.
     func cutOff() -> Bool {
         switch state {
         case .http(let exchange):

@@ -43,15 +43,15 @@ package final class ClientEdge {
     var pages = EncodedPages()
     var date = HTTPDate()
 
-    /// Asked about clients without a token. Nil: nobody is.
+    /// Identifies clients that have no token, if set.
     package var authorizer: (any ClientAuthorizer)?
-    /// The backends that answer `rpc` commands, by their routing keys. That of the empty key answers all others.
+    /// The backends that handle `rpc` commands, by routing key. The empty key is the fallback.
     package var procedures: [ArraySlice<UInt8>: any RemoteProcedures] = [:]
-    /// Nil in Redis mode, whose nodes do not know each other.
+    /// Forwards calls about connections to all nodes. While it is nil, such calls are refused.
     package var finder: (any SessionFinder)?
-    /// All nodes can read publications that say who has sent them.
+    /// All nodes can decode publications that include their sender.
     package var namesSenders = false
-    /// They can also read what a publication says of its sender in the room.
+    /// All nodes can also decode the sender's per-room info.
     package var describesSenders = false
 
     package init(configuration: GatewayConfiguration, loop: any EdgeLoop, broker: any EdgeBroker) {
@@ -115,7 +115,7 @@ package final class ClientEdge {
         finishInput()
     }
 
-    /// The most input in bytes that a connection may keep.
+    /// The maximum number of unprocessed input bytes that a connection may buffer.
     package var maxTail: Int {
         max(configuration.httpHead, configuration.httpBody, configuration.maxSize) + 65536
     }
@@ -143,13 +143,14 @@ package final class ClientEdge {
         calledBroker()
     }
 
-    /// Returns a number of 32 bits for a request that a session makes by itself.
+    /// Returns a 32-bit number for a request that a session makes on its own initiative.
     func nextRequestNumber() -> UInt64 {
         lastRequest &+= 1
         return UInt64(lastRequest)
     }
 
-    /// Asks the broker for a page of a history that the client may read. Returns an error if it has not asked.
+    /// Requests a page of history from the broker, or returns why it cannot. The caller has checked that the client may
+    /// read the room.
     func requestHistory(_ request: HistoryRequest, by identity: Identity, _ token: RequestToken) -> ClientError? {
         let room = RoomName(request.channel)
         policy.audit(.read, room, by: identity)
@@ -220,8 +221,8 @@ package final class ClientEdge {
     /// Carries out the broker's directives for this shard's connections.
     package func handle(_ directives: [EdgeDirective]) {
         readClocks()
-        // With many Redis clients, most directives are for the shim. Checking this without copying the directive costs
-        // nothing.
+        // With many Redis clients, most directives are for the RESP server. Checking this without copying the directive
+        // costs nothing.
         for index in directives.indices {
             if case .keys = directives[index] { continue }
             handle(directives[index])
@@ -272,7 +273,7 @@ package final class ClientEdge {
             } else {
                 sessions.apiCaller(of: token.session)?.take(.channels(result), to: token.command)
             }
-        // For the shim.
+        // For the RESP server.
         case .keys, .served, .keysChanged, .received, .patternSubscribed, .patternMessage: break
         }
     }
@@ -283,7 +284,7 @@ package final class ClientEdge {
     /// The number of connections that a drain has to wait for.
     package var clientsLeft: Int { admission.admittedOnShard }
 
-    /// Stops admitting clients. The present ones stay until `move` and `cut`.
+    /// Stops admitting clients. Connected ones stay until `move` and `cut`.
     package func retire() {
         admission.startDraining()
         drain.restart()
@@ -300,7 +301,7 @@ package final class ClientEdge {
         return drain.move(count)
     }
 
-    /// Closes all remaining connections at once. Returns how many clients this interrupted.
+    /// Closes all remaining connections immediately. Returns how many clients this interrupted.
     package func cut() -> Int {
         readClocks()
         let count = drain.cut()

@@ -11,7 +11,7 @@ extension ClientSession {
         enum Stay {
             case none
             case arrived
-            /// It has also set the key that is its id.
+            /// The client has also set the row whose key is its connection id.
             case keyed
         }
 
@@ -26,33 +26,33 @@ extension ClientSession {
         let isServerSide: Bool
         var ackWindow: UInt32?
         var cursor: [UInt8] = []
-        /// What the client's token says of it in this room. The flags that follow fit into its padding, which counts
-        /// with several memberships for each idle connection.
+        /// The token's data and permissions for this room. The flags that follow fit into its padding, which matters
+        /// because each idle connection has several memberships.
         var details: RoomDetails
         /// The client has named a position to continue from.
         var recovers = false
-        /// The client wants no subscription that cannot continue from that position.
+        /// The subscription must fail if it cannot continue from that position.
         var rejectsUnrecovered = false
         /// The client was told that it continues from its position, before the room's owner had confirmed this.
         var isPromised = false
-        /// The client has shown a token for this room, which may have been the only reason to let it in.
+        /// The client presented a subscription token, which may be its only authorization for the room.
         var hasToken = false
-        /// The client has asked to be told who joins and leaves.
+        /// The client requested join and leave events.
         var wantsJoinLeave = false
-        /// The cursor is that of all users who say so.
+        /// The cursor is shared between users.
         var sharesCursor = false
         var map = MapRequest.Kind.none
         /// When the client needs a new token for this room, in milliseconds since 1970. Nil: never.
         var tokenEnd: Timestamp?
         var stay = Stay.none
-        /// When the subscription ends, unless the client has brought that token.
+        /// When the subscription expires unless the token is refreshed.
         var tokenDeadline = Instant.distantFuture
 
-        /// It is a subscription to the members of a room, of which the broker does not know.
+        /// A map subscription to a room's members. The edge serves it, and the broker does not know about it.
         var followsRoster: Bool { map == .clients || map == .users }
     }
 
-    /// The client has shown a token for the room.
+    /// Applies a subscription token.
     final func admit(_ membership: inout Membership, by claims: TokenClaims) {
         membership.hasToken = true
         membership.details = claims.details[membership.name] ?? RoomDetails()
@@ -78,7 +78,7 @@ extension ClientSession {
         return true
     }
 
-    /// The broker has refused the subscription. If it was to take the place of another, the client has left the room.
+    /// The broker has refused the subscription. If it was to replace another, the client has left the room.
     final func failed(toJoin name: RoomName) {
         guard let row = memberships.firstIndex(where: { $0.name == name }) else { return }
         let former = memberships.remove(at: row)
@@ -86,7 +86,7 @@ extension ClientSession {
         connection.releasePlace(inNamespace: former.namespace, keeping: memberships)
     }
 
-    /// Answers a subscription in place of the broker, because its namespace has no place left.
+    /// Fails a subscription without calling the broker, because its namespace is at its connection limit.
     final func refuseForQuota(_ membership: Membership) {
         edge.policy.deny(.read, membership.name, to: identity, because: .namespaceQuota)
         joined(membership.pending ?? 0, membership.name, .failure(.namespaceFull))

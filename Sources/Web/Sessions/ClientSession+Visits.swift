@@ -3,16 +3,16 @@ import ClientProtocol
 import Hubs
 import Rooms
 
-/// What follows when a client comes and goes, besides its subscriptions.
+/// Lifecycle events and cleanup when a client connects, joins, leaves or disconnects.
 extension ClientSession {
-    /// It is known who the client is.
+    /// Reports the connection, once the client is identified.
     final func arrive() {
         guard edge.configuration.lifecycleRoom != nil else { return }
         isReported = true
         report(nil, isEnd: false)
     }
 
-    /// The connection ends. Only the first call counts.
+    /// Reports the disconnect and cleans up after the client. Only the first call has an effect.
     final func depart(code: UInt16, reason: String) {
         guard !hasDeparted else { return }
         hasDeparted = true

@@ -6,8 +6,8 @@ import Primitives
 import Rooms
 import WebSocket
 
-/// The WebSocket session of a client: its rooms, its outbound queue, the losses of slow clients, and its end.
-/// `CentrifugoSession` and `PlainSession` add their protocols.
+/// The WebSocket session of a client: its rooms, its outbound queue, backpressure, and closing. `CentrifugoSession` and
+/// `PlainSession` add their protocols.
 class ClientSession {
     /// Refers back to the session until the connection ends.
     final let connection: ClientConnection
@@ -18,19 +18,19 @@ class ClientSession {
     final let form: PublicationForm
     /// Who the client is. It may be known only after the upgrade.
     final private(set) var identity: Identity
-    /// When the session ends, unless the client has brought a new token.
+    /// When the session is closed unless its token is refreshed.
     private final var tokenDeadline = Instant.distantFuture
 
     // Inbound.
     private final var parser: FrameParser
     /// Publishes and history reads that the broker has not answered. Subscribes are not counted, because the limit of
-    /// rooms per session bounds them. An SDK sends them all at once, and gives up the connection if one takes too long.
+    /// rooms per session bounds them. An SDK sends them all at once, and drops the connection if one takes too long.
     private(set) final var outstanding = 0
     /// The remaining allowance of the namespaces' publish rates.
     private final var allowance = PublishAllowance()
 
     // Outbound.
-    /// Frames that wait for the connection. Nil if there are none.
+    /// Frames waiting for the connection to become writable. Nil if there are none.
     private final var backlog: OutboundQueue?
     /// Rooms whose messages will be read from the log later.
     private final var pausedRooms: [HubRoomID] = []
@@ -40,9 +40,9 @@ class ClientSession {
     private final var stalledSince: Instant?
     /// True if something was written since the last flush.
     private final var hasUnflushed = false
-    /// The connection's last report.
+    /// As last reported by the connection.
     private final var isWritable: Bool
-    /// The lifecycle room has been told of the connection.
+    /// The connection has been reported to the lifecycle room.
     final var isReported = false
     /// The end of the connection has been reported.
     final var hasDeparted = false
@@ -76,13 +76,13 @@ class ClientSession {
 
     final var format: ClientFormat { form.format }
 
-    /// The client as operators know it.
+    /// Identifies the client in logs.
     final var name: String {
         identity.user.isEmpty
             ? identity.address : "\(identity.address), user \(String(decoding: identity.user, as: UTF8.self))"
     }
 
-    /// The client has shown a token.
+    /// Adopts the claims of a verified token.
     final func authenticate(_ claims: TokenClaims) {
         let address = identity.address
         identity = Identity(claims)
@@ -91,14 +91,14 @@ class ClientSession {
         edge.timers.arm(connection, at: tokenDeadline)
     }
 
-    /// A backend says when the client's token ends. Nil: never.
+    /// Sets the token's expiry at a backend's request. Nil means never.
     final func moveTokenEnd(to end: Timestamp?) {
         if let end, end <= edge.wall { return close(.expired) }
         tokenDeadline = edge.authenticator.deadline(ofTokenUntil: end)
         edge.timers.arm(connection, at: tokenDeadline)
     }
 
-    /// The client has the data that belongs to it in this room, and gets it once.
+    /// Discards the client's data for this room, which is only sent once.
     final func dataWasSent(of room: RoomName) {
         guard identity.details[room] != nil || !memberships.isEmpty else { return }
         identity.forgetData(of: room)
@@ -110,9 +110,9 @@ class ClientSession {
 
     /// The id by which other clients and backends know the connection.
     var connectionID: [UInt8] { edge.clientIDs.derived(from: id) }
-    /// A backend puts the client into a room. Returns false if the client cannot be in rooms yet.
+    /// Subscribes the client at a backend's request. Returns false if it cannot join rooms yet.
     func receive(_ subscription: ServerSubscription) -> Bool { false }
-    /// A backend takes the client out of a room. Returns false if it was not there.
+    /// Unsubscribes the client at a backend's request. Returns false if it was not subscribed.
     func dismiss(from room: RoomName) -> Bool { false }
     /// Handles a complete message of the client.
     func receive(_ payload: [UInt8], _ kind: FrameEvent.Kind) {}
@@ -123,12 +123,12 @@ class ClientSession {
     func joined(_ number: UInt64, _ name: RoomName, _ result: Result<Hubs.SubscribeResult, RequestError>) {}
     func entered(_ membership: Membership, _ success: Hubs.SubscribeResult) {}
     func left(_ room: HubRoomID) {}
-    /// A message is on its way to this session alone, as are all those of a subscription with acknowledgements.
-    /// Returns the number of the attempt if the message comes again, and otherwise 0.
+    /// Called for each message that is delivered individually, which includes all those of a subscription with
+    /// acknowledgements. Returns the attempt number of a redelivery, and otherwise 0.
     func wasHanded(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 { 0 }
     /// The session left a room before the broker had answered its subscribe.
     func gaveUp(_ number: UInt64) {}
-    /// The room's history has started anew, and the session is no longer in the room.
+    /// The room's history has restarted, and the session is no longer in the room.
     func lost(_ membership: Membership) {}
     func appendGap(_ gap: Gap, _ room: RoomRecord, to out: inout [UInt8]) {}
     func appendDropped(_ count: UInt64, room: ArraySlice<UInt8>, to out: inout [UInt8]) {}
@@ -198,7 +198,7 @@ class ClientSession {
     /// The client has answered a ping.
     final func noteAlive() { (pongDeadline, edge.metrics.lastPong) = (.distantFuture, edge.wall) }
 
-    /// Requests beyond `max_queue` stay unread, and all but the first while the node is backed up.
+    /// Backpressure: at most `max_queue` requests are in flight, and only one while the node is backed up.
     private final var isBlocked: Bool { !mayRequest || hasPausedInput }
     final var mayRequest: Bool {
         outstanding == 0 || outstanding < edge.configuration.maxQueue && !edge.broker.isBackedUp
@@ -234,7 +234,7 @@ class ClientSession {
         return edge.policy.publishRefusal(of: room, bytes: bytes, isKeyed: isKeyed, by: publisher, &allowance)?.error
     }
 
-    /// The same for something that only counts towards the rates.
+    /// The same for an action that is only subject to the rate limits.
     final func rateRefusal(in room: RoomName) -> ClientError? {
         edge.policy.rateRefusal(in: room, namespace: edge.namespaces.row(of: room), by: identity, &allowance)
     }
@@ -287,9 +287,9 @@ class ClientSession {
         if let number = former.pending { gaveUp(number) }
     }
 
-    /// The client subscribes to a room that the server had already given it. The room's queued messages are removed and
-    /// will be read again, because the reply is sent before them. The position in the reply must not be ahead of what
-    /// the client has. It does not leave the room, so the new membership goes on with the stay that is returned.
+    /// Replaces a server-side subscription with the client's own. The reply overtakes the room's queued messages, and
+    /// its position must not be ahead of what the client has, so they are removed and will be read again. The client
+    /// never leaves the room: the new membership inherits the returned `Stay`.
     final func giveWay(_ row: Int) -> Membership.Stay {
         let given = memberships.remove(at: row)
         leftNamespace(given.namespace)
@@ -327,7 +327,8 @@ class ClientSession {
 
     /// Announces missing messages of a room.
     final func announce(_ gap: Gap, _ record: RoomRecord, _ room: HubRoomID) {
-        // A table with a hole would stay wrong. The SDK reconnects, is refused its position, and reads the table again.
+        // A table that misses a change would stay wrong. The SDK reconnects, is refused its position, and reads the
+        // table again.
         guard !memberships.contains(where: { $0.room == room && $0.map == .keys }) else {
             return close(.insufficientState)
         }
@@ -363,7 +364,7 @@ class ClientSession {
     }
 
     final func isPaused(_ room: HubRoomID) -> Bool { pausedRooms.contains(room) }
-    /// Output waits for the connection.
+    /// Output is waiting for the connection.
     final var isBehind: Bool { backlog != nil || !pausedRooms.isEmpty || !isWritable }
 
     /// Queues a frame that cannot be added to this turn's list, because the connection is not writable, has a queue, or
@@ -455,7 +456,7 @@ class ClientSession {
         edge.metrics.drop(edge.dispatcher.rooms[room]?.deliveryClass ?? .bestEffort, .slow)
     }
 
-    /// From now on, all output waits for a reply that is still to be made.
+    /// Holds back all output until `release`, so that a pending reply can go first.
     final func hold() {
         isHeld = true
         openBacklog()
@@ -624,7 +625,7 @@ class ClientSession {
         return stalledSince.map { min(next, $0 + edge.configuration.slowTimeout) } ?? next
     }
 
-    // MARK: End
+    // MARK: Closing
 
     /// The last frame was written, or the connection is closed.
     final private(set) var hasEnded = false
@@ -645,8 +646,7 @@ class ClientSession {
         finish(with: frame, code: code, waitsForPeer: waitsForPeer)
     }
 
-    /// Writes the queued frames, as far as the connection takes them, and then a last frame. The session ends with
-    /// this.
+    /// Writes as many queued frames as the connection takes, then a last frame, and ends the session.
     private final func finish(with frame: [UInt8], code: CloseCode, waitsForPeer: Bool) {
         isHeld = false
         flush(edge.dispatcher.delivery.take(id.slot))
@@ -656,7 +656,7 @@ class ClientSession {
         connection.end(code: code.rawValue, waitsForPeer: waitsForPeer)
     }
 
-    /// The connection ends. The session is removed from the broker and the tables.
+    /// Removes the session from the broker and the edge when its connection closes.
     final func end() {
         depart(code: CloseCode.abnormal.rawValue, reason: "connection lost")
         hasEnded = true

@@ -9,7 +9,7 @@ package protocol EdgeBroker: AnyObject {
     /// Returns nil at the shard's limit.
     func openSession() -> SessionID?
     func closeSession(_ session: SessionID)
-    /// Runs a job at once, or in a later turn if the shard's budget is used up.
+    /// Runs a job immediately, or in a later turn if the shard's budget is used up.
     func perform(_ share: WorkBudget.Share, _ job: @escaping WorkBudget.Job)
 
     /// True if clients should wait for the answer to one request before their next one is read.
@@ -36,20 +36,20 @@ package protocol EdgeBroker: AnyObject {
     func report(_ visit: VisitChange, in room: RoomName)
     /// Answered by `.subscribed`.
     func subscribe(_ token: RequestToken, room: RoomName, options: SubscribeOptions)
-    /// Takes effect at once. Returns false if the session was not subscribed.
+    /// Takes effect immediately. Returns false if the session was not subscribed.
     func unsubscribe(_ session: SessionID, room: RoomName) -> Bool
     /// Answered by `.history`.
     func history(_ token: RequestToken, room: RoomName, since: Position?, limit: Int, reverse: Bool)
     /// Returns how many messages were acknowledged for the first time.
     func acknowledge(_ session: SessionID, room: RoomName, position: Position) throws(RequestError) -> UInt64
-    /// Stores the session's named cursor at once, with these failed attempts unless it knows of later ones.
-    /// Returns false if it has none, or below feature level 4.
+    /// Stores the session's named cursor immediately, with these failed attempts unless it knows of later ones. Returns
+    /// false if it has none, or below feature level 4.
     func storeCursor(_ session: SessionID, _ room: HubRoomID, failures: FailedAttempts) -> Bool
     /// Makes a subscribed session a member of the room. If it `watches`, it is named in `.presenceChanged`.
     func enter(_ session: SessionID, room: RoomName, as member: PresenceMember, watches: Bool)
     /// Answered by `.presenceAnswered`.
     func presence(_ token: RequestToken, query: PresenceQuery)
-    /// Sets what a member says of itself. Returns false if the session is not a member of the room.
+    /// Sets a member's presence data. Returns false if the session is not a member of the room.
     func describe(_ session: SessionID, room: RoomName, by data: ArraySlice<UInt8>) -> Bool
     /// The room's members and then their changes arrive as `.roster` with the returned number.
     func followRoster(of room: RoomName) -> UInt64

@@ -41,7 +41,7 @@ final class EdgeContext {
     /// The broker was called, so it has to be settled in this turn.
     func calledBroker() { loop.needsSettling() }
 
-    /// Counts a client that is turned away, and tells the operator.
+    /// Counts and logs a refused client.
     ///
     /// - Parameter client: its address, and its user or page if that is known.
     func recordRefusal(_ refusal: ClientRefusal, _ reason: @autoclosure () -> String, client: @autoclosure () -> String)

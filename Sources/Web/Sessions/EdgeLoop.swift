@@ -1,7 +1,7 @@
 import Primitives
 
-/// The environment of a client edge: clocks, turns, random numbers and SHA-1. In a node, an event loop provides it, and
-/// in the simulator, the simulator.
+/// The environment of a client edge: clocks, turns, random numbers and SHA-1. Implemented by a node's event loop and by
+/// the simulator.
 package protocol EdgeLoop: AnyObject {
     var now: Instant { get }
     var wall: Timestamp { get }

@@ -14,14 +14,14 @@ package struct GatewayConfiguration: Sendable {
     package var version = "vencejo 0.1"
 
     // Admission.
-    /// The most client connections of the node, including HTTP. Further ones get 503.
+    /// The maximum number of client connections of the node, including HTTP. Further ones get 503.
     package var maxConnections = 50_000
-    /// With at least this many connections, new clients are sent to another node if one has room. 0 disables this.
+    /// With at least this many connections, new clients are sent to another node if one has capacity. 0 disables this.
     package var redirectAbove = 0
-    /// The least time in seconds that a refused client is told to wait. The actual value is random, up to twice as
+    /// The minimum time in seconds that a refused client is told to wait. The actual value is random, up to twice as
     /// much, so that clients do not all return at once.
     package var retryAfter = 5
-    /// What all shards use of these limits and of `upgradeRate`. Nil if the shard is on its own.
+    /// The node-wide counters for these limits and for `upgradeRate`. Nil if the shard counts on its own.
     package var nodeConnections: (any BoundedCount)?
     package var nodeRefusedConnections: (any BoundedCount)?
     package var nodeUpgrades: (any NodeBucket)?
@@ -29,7 +29,7 @@ package struct GatewayConfiguration: Sendable {
     // Inbound.
     /// The largest inbound message in bytes. A larger one closes the connection with 1009.
     package var maxSize = 64 << 10
-    /// The most unanswered requests of one connection. At this limit, reading pauses.
+    /// The maximum number of unanswered requests of one connection. At this limit, reading pauses.
     package var maxQueue = 64
     package var roomNameBytes = 255
     package var roomsPerConnection = 128
@@ -38,13 +38,14 @@ package struct GatewayConfiguration: Sendable {
     package var httpBody = 1 << 20
     /// The default and the largest acknowledgement window of a client.
     package var ackWindow: UInt32 = 256
-    /// The most publications in one history reply.
+    /// The maximum number of publications in one history reply.
     package var historyPage = 300
 
     // Outbound.
-    /// The most bytes that wait per connection outside the kernel, including those that the socket has not taken.
+    /// The maximum number of bytes buffered per connection outside the kernel, including those that the socket has not
+    /// accepted.
     package var writeLimit = 256 << 10
-    /// The most messages that wait per connection.
+    /// The maximum number of messages queued per connection.
     package var writeMessages = 4096
     /// SO_SNDBUF of client sockets. 0 leaves it to the kernel.
     package var socketSendBuffer = 128 << 10
@@ -69,49 +70,48 @@ package struct GatewayConfiguration: Sendable {
     // Rooms and access.
     /// The namespaces' policies. Rooms without a namespace allow everything.
     package var namespaces: [GatewayNamespace] = []
-    /// Limits the WebSockets of each user and each address. Nil: nothing does.
+    /// Limits the WebSockets of each user and each address. Nil means unlimited.
     package var quota: (any ConnectionQuota)?
-    /// Limits the publications of each user. Nil: nothing does.
+    /// Limits the publications of each user. Nil means unlimited.
     package var publishQuota: (any PublishQuota)?
-    /// Limits the rates of each address. Nil: nothing does.
+    /// The rate limits per IP address. Nil means unlimited.
     package var addressQuota: (any AddressQuota)?
     /// Nil: there are no cluster-wide quotas.
     package var clusterQuota: (any ClusterQuota)?
-    /// Nil: nobody is told why clients are turned away.
+    /// Logs why clients are refused, if set.
     package var refusalLog: (any ClientRefusalLog)?
     /// Nil: no room is audited.
     package var audit: (any RoomAudit)?
-    /// Records what is refused, in all rooms. Nil: nothing does.
+    /// Records denials in all rooms, if set.
     package var denials: (any DenialAudit)?
-    /// Limits the new WebSockets of the node, so that thousands that come back together are let in one after the
-    /// other. Nil: nothing does.
+    /// The node's rate limit for new WebSockets, which spreads out a reconnect storm. Nil means unlimited.
     package var upgradeRate: RateLimit?
     /// The room that every client with read access to it is subscribed to. Empty if there is none.
     package var broadcastRoom = "ws_broadcast"
-    /// The room that is told of connections. Nil: there is none.
+    /// The room that receives connection lifecycle events, if any.
     package var lifecycleRoom: RoomName?
-    /// The keyed rooms that only nodes write to: the lifecycle room, and mirrors of keys.
+    /// The keyed rooms that only nodes write to: the lifecycle room, and mirrors of Redis keys.
     package var ownRooms: Set<RoomName> = []
-    /// The keyed rooms with the dead letters of webhooks. Backends may remove keys there.
+    /// The keyed rooms with the dead letters of webhooks. Backends may remove rows there.
     package var deadLetterRooms: Set<RoomName> = []
     /// Whether clients without a token may connect.
     package var allowsAnonymous = true
     /// Clients may only do what a namespace or their token grants, and never choose the name in their messages.
     package var deniesByDefault = false
-    /// Checks the tokens of clients. Nil: clients have none.
+    /// Verifies client tokens. Nil if token authentication is not configured.
     package var tokens: (any TokenVerifier)?
-    /// The field of a request, in lower case, in which a trusted proxy names the user. Empty: none.
+    /// The lower-case name of the header in which a trusted proxy passes the user. Empty disables it.
     package var userHeader = ""
     package var trustedProxies: [IPNetwork] = []
     /// Trusted proxies begin each connection with a `ProxyHeader`.
     package var takesProxyHeaders = false
     /// The edge has a `ClientAuthorizer`.
     package var hasAuthorizer = false
-    /// True if somebody says who clients are. Otherwise they are whom they say they are.
+    /// True if clients are authenticated in some way. Otherwise the names that they claim are taken on trust.
     package var knowsUsers: Bool { tokens != nil || !userHeader.isEmpty || hasAuthorizer }
     /// WebSockets are only accepted if their request has a valid token.
     package var needsTokenAtUpgrade = false
-    /// The cookie in which a request may have its token. Empty: none.
+    /// The name of the cookie that may carry the token. Empty disables it.
     package var tokenCookie: [UInt8] = []
     /// The key that backends send in `X-API-Key`, or in `Authorization` as `apikey …`. If it is empty, the server API
     /// only answers on loopback.

@@ -18,11 +18,11 @@ package struct GatewayNamespace: Sendable, Equatable {
     package var sharedCursorRoles: [String] = []
     /// Publications per second and connection. 0 means unlimited.
     package var publishRate = 0
-    /// How many publications may come at once, at least 1.
+    /// The burst size of the rate limit, at least 1.
     package var publishBurst = 200
     /// The largest payload of a publication in bytes. 0 means that only the general limit applies.
     package var maxMessageSize = 0
-    /// `GatewayConfiguration.audit` learns who uses the rooms.
+    /// `GatewayConfiguration.audit` records who uses the rooms.
     package var isAudited = false
     /// The rooms have the highest priority.
     package var isCritical = false
@@ -35,9 +35,9 @@ package struct GatewayNamespace: Sendable, Equatable {
     package var redelivery: RedeliveryRules?
     /// Nil unless the rooms are tables.
     package var table: TableRules?
-    /// The lifecycle room is told who joins and leaves.
+    /// Joins and leaves are reported to the lifecycle room.
     package var reportsMembers = false
-    /// What becomes of the messages is counted for each room.
+    /// Delivery statistics are kept for each room.
     package var countsDeliveries = false
 
     package init(prefix: [UInt8] = []) { self.prefix = prefix }
@@ -68,7 +68,7 @@ package struct TableRules: Sendable, Equatable {
 
     /// Milliseconds after which a key is removed unless its publisher says otherwise. 0 means never.
     package var timeToLive: UInt64
-    /// 0 means any number.
+    /// 0 means unlimited.
     package var keysMax: Int
     package var clientKey: ClientKey
     /// A subscriber that is behind skips changes that later ones have replaced.
@@ -82,15 +82,15 @@ package struct TableRules: Sendable, Equatable {
     }
 }
 
-/// What clients learn of each other in the rooms of a namespace.
+/// The presence settings of a namespace.
 package struct PresenceRules: Sendable, Equatable {
-    /// Questions about who is in a room are answered.
+    /// Presence queries are enabled.
     package var answers: Bool
-    /// Subscribers that ask for it are told who joins and leaves.
+    /// Join and leave events are sent to subscribers that request them.
     package var announces: Bool
-    /// They need not ask for it.
+    /// They are also sent to subscribers that do not.
     package var announcesToAll: Bool
-    /// The most bytes that a member may say of itself.
+    /// The size limit of a member's presence data.
     package var dataBytes: Int32
 
     package init(answers: Bool = false, announces: Bool = false, announcesToAll: Bool = false, dataBytes: Int = 0) {

@@ -15,7 +15,7 @@ extension RequestError {
         case .noRoom:
             ClientError(
                 code: 100,
-                message: "no room: the disks of all nodes that keep the room are full; nothing was done",
+                message: "disk full: no replica of the room has disk space left; nothing was done",
                 isTemporary: true
             )
         case .noMemory:
@@ -59,7 +59,7 @@ extension RequestError {
 }
 
 extension PublishOutcome {
-    /// The error for a publish that was refused. Outcomes that are no refusals give a bad request.
+    /// The error for a publish that was refused. Outcomes that are not refusals map to a bad request.
     var clientError: ClientError {
         switch self {
         case .sequenceGap(let expected):

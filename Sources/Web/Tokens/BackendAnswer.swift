@@ -2,7 +2,7 @@ import Access
 import ClientProtocol
 import Primitives
 
-/// What a backend says of a client that connects, or to a client's call: the answers of Centrifugo's proxies.
+/// Parses a backend's responses to connect and RPC requests, in the format of Centrifugo's proxies.
 /// Source: https://centrifugal.dev/docs/server/proxy
 package enum BackendAnswer {
     /// The setting that names the backend.
@@ -26,12 +26,12 @@ package enum BackendAnswer {
         let result = try result(in: body, at: .rpc)
         guard let text = result.text("b64data"), !text.isEmpty else { return result.valueText("data") ?? [] }
         guard let bytes = Base64.standard.decode(text[...]) else {
-            throw unusable(.rpc, "has sent b64data that is no base64")
+            throw unusable(.rpc, "has sent b64data that is not base64")
         }
         return bytes
     }
 
-    /// Reads the body of the response about a client that connects. Throws the reason for which it is sent away.
+    /// Parses the response to a connect request. Throws if the client is refused.
     package static func read(_ body: [UInt8]) throws(ConnectRefusal) -> TokenClaims {
         let result = try result(in: body, at: .connect)
         do throws(TokenRefusal) {
@@ -44,11 +44,11 @@ package enum BackendAnswer {
         }
     }
 
-    /// SDKs try again later.
+    /// A temporary error for a backend that misbehaves, so that SDKs retry later.
     ///
     /// - Parameters:
     ///   - what: what the backend has done.
-    ///   - more: what only the operator may know.
+    ///   - more: details for the log, which the client must not see.
     package static func unusable(_ hook: Hook, _ what: String, _ more: String = "") -> ConnectRefusal {
         let error = ClientError(code: 100, message: "the backend \(what)", isTemporary: true)
         return ConnectRefusal(
@@ -68,7 +68,7 @@ package enum BackendAnswer {
         return ConnectRefusal(.error(error), because: "the backend has answered with error \(error.code), \(text)")
     }
 
-    /// Only codes for applications and libraries can end a WebSocket.
+    /// Only the close codes reserved for applications and libraries are allowed.
     private static func disconnect(_ members: JSONMembers) -> ConnectRefusal {
         let standard = Disconnect.permissionDenied
         let code = members.seconds("code").flatMap { UInt16(exactly: $0) }.flatMap { 3000...4999 ~= $0 ? $0 : nil }
@@ -80,7 +80,7 @@ package enum BackendAnswer {
         )
     }
 
-    /// Cuts a text between two letters.
+    /// Truncates a string at a character boundary.
     private static func text(_ text: String, limit: Int) -> String {
         var short = text[...]
         while short.utf8.count > limit { short.removeLast() }

@@ -1,7 +1,7 @@
 import ClientProtocol
 
-/// The members of a JSON object by name. An object with two members of one name is refused, because two programs could
-/// disagree on which of them counts.
+/// The members of a JSON object by name. An object with duplicate names is refused, because two parsers could disagree
+/// on which of them counts.
 struct JSONMembers {
     private let bytes: [UInt8]
     private let values: [String: JSONValue]
@@ -33,7 +33,7 @@ struct JSONMembers {
     /// Null counts as missing.
     func has(_ name: String) -> Bool { values[name].map { $0.kind != .null } ?? false }
 
-    /// Returns nil if the member is missing or no text.
+    /// Returns nil if the member is missing or not a string.
     func text(_ name: String) -> [UInt8]? {
         guard let value = values[name], value.kind == .string else { return nil }
         return bytes.withUnsafeBytes { JSONScanner($0).text(value) }
@@ -41,7 +41,7 @@ struct JSONMembers {
 
     func string(_ name: String) -> String? { text(name).map { String(decoding: $0, as: UTF8.self) } }
 
-    /// Returns the number of seconds, which may have a fraction. Nil if the member is missing or no number.
+    /// Returns the number of seconds, which may have a fraction. Nil if the member is missing or not a number.
     func seconds(_ name: String) -> Double? {
         guard let value = values[name], value.kind == .number else { return nil }
         return Double(String(decoding: bytes[value.range], as: UTF8.self))
@@ -58,7 +58,7 @@ struct JSONMembers {
         return Array(bytes[value.range])
     }
 
-    /// Returns the texts of an array, or the one text that stands for an array. Nil if the member is anything else.
+    /// Returns an array of strings, treating a single string as an array of one. Nil for any other value.
     func texts(_ name: String) -> [[UInt8]]? {
         if let text = text(name) { return [text] }
         return elements(name) { scanner, value in value.kind == .string ? scanner.text(value) : nil }
@@ -69,7 +69,7 @@ struct JSONMembers {
         return try? JSONMembers(Array(bytes[value.range]))
     }
 
-    /// Returns nil if the member is no array of objects.
+    /// Returns nil if the member is not an array of objects.
     func objects(_ name: String) -> [JSONMembers]? {
         elements(name) { _, value in try? JSONMembers(Array(bytes[value.range])) }
     }

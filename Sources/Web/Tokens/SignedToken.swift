@@ -2,15 +2,15 @@ import Access
 import ClientProtocol
 import Primitives
 
-/// A JSON Web Token as it is sent: header, claims and signature in base64url, with points between them (RFC 7515, 7.1).
+/// A JSON Web Token as it is sent: header, claims and signature in base64url, separated by dots (RFC 7515, 7.1).
 struct SignedToken {
-    /// Tokens travel in the heads of HTTP requests, which servers limit to 8 or 16 KiB.
+    /// Tokens travel in HTTP headers, which servers limit to 8 or 16 KiB.
     static let byteLimit = 16 << 10
 
     let algorithm: TokenAlgorithm
     let keyID: String?
     let signature: [UInt8]
-    /// Header and claims, which the signature is for.
+    /// The header and claims, which the signature covers.
     let signed: ArraySlice<UInt8>
     private let claimText: ArraySlice<UInt8>
 
@@ -24,7 +24,7 @@ struct SignedToken {
         }
         let header = try SignedToken.members(parts[0], "header")
         guard !header.has("crit") else {
-            throw TokenRefusal(.malformed, "the token's header has the unknown extensions that crit names")
+            throw TokenRefusal(.malformed, "the token's header lists unsupported extensions in crit")
         }
         guard let name = header.string("alg"), let algorithm = TokenAlgorithm(name: name) else {
             let known = TokenAlgorithm.allCases.map(\.rawValue).joined(separator: ", ")
@@ -47,7 +47,7 @@ struct SignedToken {
         do throws(JSONError) {
             return try JSONMembers(bytes)
         } catch {
-            throw TokenRefusal(.malformed, "the token's \(name) is no JSON object without doubled members")
+            throw TokenRefusal(.malformed, "the token's \(name) must be a JSON object without duplicate members")
         }
     }
 }

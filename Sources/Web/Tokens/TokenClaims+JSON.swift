@@ -4,14 +4,14 @@ import Primitives
 import Rooms
 
 /// Reads the claims that Centrifugo's tokens have, so that a backend's tokens work with both. Claims that Centrifugo
-/// does not know are no reason to refuse a token: without them, the client has fewer rights, and the operator is told.
+/// does not know do not invalidate a token: ignoring them leaves the client with fewer permissions, and is logged.
 /// Source: https://centrifugal.dev/docs/server/authentication, channel_token_auth, and pro/capabilities.
 extension TokenClaims {
-    /// The most rooms and rights of one token.
+    /// The maximum number of rooms and permissions in one token.
     private static let countMax = 512
-    /// The most bytes of `info`, which is in each publication of the client.
+    /// The size limit of `info`, which is attached to each of the client's publications.
     private static let infoMax = 4096
-    /// The most bytes of all `data`, which have to fit into the client's queue.
+    /// The size limit of all `data` combined, which has to fit into the client's queue.
     private static let dataMax = 64 << 10
 
     /// - Parameters:
@@ -21,7 +21,7 @@ extension TokenClaims {
         self.init()
         if members.has(userName) {
             guard let subject = members.text(userName), TokenClaims.isName(subject, limit: 254) else {
-                throw TokenRefusal(.malformed, "\(userName) is a user's name of at most 254 bytes, in quotes")
+                throw TokenRefusal(.malformed, "\(userName) must be a user name of at most 254 bytes, in quotes")
             }
             user = subject
         }
@@ -29,9 +29,9 @@ extension TokenClaims {
         readRights(members)
         if members.has("channel") {
             guard let name = members.text("channel") else {
-                throw TokenRefusal(.malformed, "the claim channel is the name of a room")
+                throw TokenRefusal(.malformed, "the claim channel must be the name of a room")
             }
-            // Libraries write members without a value as empty texts.
+            // Libraries encode unset members as empty strings.
             if !name.isEmpty { subscription = try TokenClaims.room(name, "channel") }
         }
         if let subscription {
@@ -45,7 +45,7 @@ extension TokenClaims {
             for room in details.keys { details[room]?.data = [] }
             ignored.append("the data of its rooms, which have more than \(TokenClaims.dataMax >> 10) KiB")
         }
-        // expire_at tells the connection's end from that of the token, and 0 means none.
+        // `expire_at` lets the connection expire at a different time than the token. 0 means never.
         let name = members.has("expire_at") ? "expire_at" : "exp"
         if let time = try TokenClaims.time(members, name), time > 0 { end = time }
         issued = try TokenClaims.time(members, "iat")
@@ -54,7 +54,7 @@ extension TokenClaims {
     static func time(_ members: JSONMembers, _ name: String) throws(TokenRefusal) -> Timestamp? {
         guard members.has(name) else { return nil }
         guard let seconds = members.seconds(name), (0...1e12).contains(seconds) else {
-            throw TokenRefusal(.malformed, "the claim \(name) is a number of seconds since 1970")
+            throw TokenRefusal(.malformed, "the claim \(name) must be a number of seconds since 1970")
         }
         return Timestamp(seconds * 1000)
     }
@@ -73,7 +73,7 @@ extension TokenClaims {
         return bytes
     }
 
-    /// Reads what the client gets in the answer to its connect command.
+    /// Reads the data for the connect reply.
     mutating func readData(_ members: JSONMembers) throws(TokenRefusal) {
         data = try TokenClaims.bytes(members, "data")
         guard data.count > TokenClaims.dataMax else { return }
@@ -90,7 +90,7 @@ extension TokenClaims {
     }
 
     private static func details(_ members: JSONMembers) throws(TokenRefusal) -> RoomDetails? {
-        // The other words of `allow` name rights that whoever is in the room has anyway.
+        // The other values of `allow` are permissions that every subscriber has anyway.
         let mayPublish = members.texts("allow")?.contains(Array("pub".utf8)) == true
         let details = RoomDetails(info: try info(members), data: try bytes(members, "data"), mayPublish: mayPublish)
         return details.isEmpty ? nil : details
@@ -103,13 +103,13 @@ extension TokenClaims {
         let subscriptions = members.object("subs")
         if members.has("subs") {
             guard let subscriptions else {
-                throw TokenRefusal(.malformed, "the claim subs is an object: room to options")
+                throw TokenRefusal(.malformed, "the claim subs must be an object that maps rooms to options")
             }
             names = subscriptions.names.sorted().map { Array($0.utf8) }
         }
         if names.isEmpty, members.has("channels") {
             guard let list = members.texts("channels") else {
-                throw TokenRefusal(.malformed, "the claim channels is a list of rooms")
+                throw TokenRefusal(.malformed, "the claim channels must be a list of rooms")
             }
             names = list
         }
@@ -126,7 +126,7 @@ extension TokenClaims {
 
     private static func room(_ name: [UInt8], _ claim: String) throws(TokenRefusal) -> RoomName {
         guard isName(name, limit: 255) else {
-            throw TokenRefusal(.malformed, "the claim \(claim) has names of rooms, with at most 255 bytes")
+            throw TokenRefusal(.malformed, "the claim \(claim) must contain room names of at most 255 bytes")
         }
         return RoomName(name)
     }
@@ -135,10 +135,10 @@ extension TokenClaims {
         bytes.count <= limit && !bytes.contains { $0 < 0x20 || $0 == 0x7F }
     }
 
-    // MARK: Rights
+    // MARK: Permissions
 
-    /// A member's own name may contain points, as in `https://example.org/roles`. Otherwise they lead into objects, as
-    /// in `realm_access.roles`.
+    /// A member's own name may contain dots, as in `https://example.org/roles`. Otherwise dots select nested members,
+    /// as in `realm_access.roles`.
     private mutating func readRoles(_ members: JSONMembers, in name: String) {
         var (place, member) = (members, name)
         while !place.has(member) {
@@ -148,7 +148,7 @@ extension TokenClaims {
             (place, member) = (inner, String(member[member.index(after: point)...]))
         }
         guard let texts = place.texts(member), texts.count <= TokenClaims.countMax else {
-            return ignored.append("the roles in \(name), which is no list of at most \(TokenClaims.countMax) texts")
+            return ignored.append("the roles in \(name), which is not a list of at most \(TokenClaims.countMax) strings")
         }
         roles = texts.map { String(decoding: $0, as: UTF8.self) }
     }
@@ -156,16 +156,16 @@ extension TokenClaims {
     private mutating func readRights(_ members: JSONMembers) {
         guard members.has("caps") else { return }
         guard let rows = members.objects("caps") else {
-            return ignored.append("the claim caps, which is no list of objects")
+            return ignored.append("the claim caps, which is not a list of objects")
         }
         for row in rows {
             let match = row.string("match") ?? ""
             guard ["", "wildcard"].contains(match) else {
-                ignored.append("rights by caps.match = \"\(match.prefix(20))\", which can only be \"wildcard\" here")
+                ignored.append("permissions from caps.match = \"\(match.prefix(20))\", which can only be \"wildcard\" here")
                 continue
             }
             guard let channels = row.texts("channels"), rights.count + channels.count <= TokenClaims.countMax else {
-                ignored.append("rights by caps.channels, which is no list, or has too many rooms")
+                ignored.append("permissions from caps.channels, which is not a list, or has too many rooms")
                 continue
             }
             var actions: Set<Action> = []

@@ -19,7 +19,7 @@ enum TokenAlgorithm: String, CaseIterable, Sendable {
     /// - Parameter name: as in `alg`. `Ed25519` is the newer name of `EdDSA` with this curve (RFC 9864).
     init?(name: String) { self.init(rawValue: name == "Ed25519" ? "EdDSA" : name) }
 
-    /// Nil if the algorithm has its own.
+    /// Nil if hashing is built into the algorithm.
     var hash: Hash? {
         switch self {
         case .hs256, .rs256, .ps256, .es256: .sha256
@@ -30,8 +30,8 @@ enum TokenAlgorithm: String, CaseIterable, Sendable {
     }
 }
 
-/// A key for tokens. It decides which algorithms are possible. If the token did, anybody could sign one with the text
-/// of a public key as the secret of HS256.
+/// A signing key. The key determines the allowed algorithms. If the token did, anyone could forge one by using a public
+/// key as the HS256 secret.
 struct TokenKey: Sendable {
     private enum Material: Sendable {
         case secret([UInt8])
@@ -112,7 +112,7 @@ extension TokenKey {
 
     static func sequence(_ elements: [[UInt8]]) -> [UInt8] { element(0x30, Array(elements.joined())) }
 
-    /// A number without a sign, from its bytes with the highest first.
+    /// Encodes an unsigned integer from its big-endian bytes.
     static func integer(_ bytes: ArraySlice<UInt8>) -> [UInt8] {
         let digits = Array(bytes.drop { $0 == 0 })
         return element(0x02, digits.first.map { $0 < 0x80 } == true ? digits : [0] + digits)

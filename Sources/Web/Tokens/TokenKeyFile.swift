@@ -2,12 +2,12 @@ import ClientProtocol
 import Primitives
 import SystemOpenSSL
 
-/// Reads a file with keys: a JWK set (RFC 7517), a single JWK, or public keys in PEM.
+/// Reads a file of signing keys: a JWK set (RFC 7517), a single JWK, or public keys in PEM.
 enum TokenKeyFile {
-    /// One key that cannot be used does not keep the others from being used. An identity provider may have added it for
-    /// somebody else.
+    /// An unusable key is skipped rather than failing the whole file, because an identity provider may have added it
+    /// for another service.
     ///
-    /// - Parameter skipped: gets the reasons for which keys are not used.
+    /// - Parameter skipped: receives the reason for each skipped key.
     static func read(_ text: String, skipped: inout [String]) throws(TokenKeyError) -> [TokenKey] {
         let isJSON = text.first { !$0.isWhitespace } == "{"
         var keys: [TokenKey] = []
@@ -20,16 +20,16 @@ enum TokenKeyFile {
         }
         guard !keys.isEmpty else {
             throw TokenKeyError(
-                skipped.isEmpty ? "there is no key for signatures in it" : skipped.joined(separator: "; ")
+                skipped.isEmpty ? "it contains no signing key" : skipped.joined(separator: "; ")
             )
         }
         return keys
     }
 
-    /// A key that was not looked at yet.
+    /// A key that has not been parsed yet.
     private enum Row {
         case object(JSONMembers)
-        /// Of PEM, between BEGIN and END.
+        /// A PEM block, between BEGIN and END.
         case block(label: String, digits: String, name: String)
         case info([UInt8], name: String)
     }
@@ -56,7 +56,7 @@ enum TokenKeyFile {
         return rows.map { .object($0) }
     }
 
-    /// Returns nil for keys that are for something else. Sets of identity providers contain such keys, too.
+    /// Returns nil for keys with another purpose, which the sets of identity providers also contain.
     private static func key(_ row: JSONMembers) throws(TokenKeyError) -> TokenKey? {
         if let use = row.string("use"), use != "sig" { return nil }
         let algorithm = row.string("alg").map { TokenAlgorithm(name: $0) }
@@ -85,7 +85,7 @@ enum TokenKeyFile {
             guard let curve = row.string("crv").flatMap({ curves[$0] }) else { return nil }
             let (x, y) = (try bytes("x"), try bytes("y"))
             guard x.count == curve.count, y.count == curve.count else {
-                throw TokenKeyError("\(name): x and y have \(curve.count) bytes each on this curve")
+                throw TokenKeyError("\(name): x and y must have \(curve.count) bytes each on this curve")
             }
             // 1.2.840.10045.2.1: a key on an elliptic curve. 4: both coordinates follow.
             let kind: [UInt8] = [0x06, 7, 0x2A, 0x86, 0x48, 0xCE, 0x3D, 0x02, 0x01]
@@ -123,7 +123,7 @@ enum TokenKeyFile {
 
     // MARK: PEM
 
-    /// Line breaks may be missing, or written as `\n`, as in variables of the environment.
+    /// Line breaks may be missing, or written as `\n`, as in environment variables.
     private static func readPEM(_ text: String) throws(TokenKeyError) -> [Row] {
         var rest = text.replacing(#"\r"#, with: "").replacing(#"\n"#, with: "\n")[...]
         var rows: [Row] = []
@@ -141,14 +141,14 @@ enum TokenKeyFile {
             rest = rest[end.upperBound...]
         }
         guard rows.isEmpty else { return rows }
-        // As Keycloak shows the key of a realm.
+        // Bare base64, which is how Keycloak displays a realm's key.
         if let info = decode(text), info.first == 0x30 {
             return [.info(info, name: "the key without BEGIN and END")]
         }
         if text.hasPrefix("ssh-") || text.hasPrefix("ecdsa-") {
             throw TokenKeyError("a key for SSH; convert it: ssh-keygen -e -m PKCS8 -f FILE")
         }
-        throw TokenKeyError("there is no key in it: neither a JWK set nor PEM. A secret belongs into auth.token_secret")
+        throw TokenKeyError("there is no key in it: neither a JWK set nor PEM. A secret belongs in auth.token_secret")
     }
 
     private static func key(block label: String, _ digits: String, _ name: String) throws(TokenKeyError) -> TokenKey {

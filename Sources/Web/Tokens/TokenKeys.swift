@@ -3,12 +3,12 @@ import Locks
 import Primitives
 import SystemOpenSSL
 
-/// What a token must have to be accepted.
+/// The requirements that a token must meet.
 package struct TokenRules: Sendable {
     fileprivate let keys: [TokenKey]
     /// Keys of the file that cannot be used, with the reasons.
     package let skippedKeys: [String]
-    /// Empty: any.
+    /// Empty accepts any value.
     fileprivate let audience: String
     fileprivate let issuer: String
     fileprivate let roles: String
@@ -16,7 +16,7 @@ package struct TokenRules: Sendable {
     /// - Parameters:
     ///   - secret: the key of HS256, HS384 and HS512. Empty: none.
     ///   - file: the content of a file with further keys. Nil: there is none.
-    ///   - roles: the claim with the roles. A point leads into an object, as in `realm_access.roles`.
+    ///   - roles: the claim with the roles. A dot selects a nested member, as in `realm_access.roles`.
     package init(
         secret: String,
         file: String?,
@@ -37,24 +37,24 @@ package struct TokenRules: Sendable {
     package var keyCount: Int { keys.count }
 }
 
-/// Checks the tokens of clients. The keys can be exchanged at any time. Clients that are connected stay.
+/// Verifies client tokens. The signing keys can be rotated at any time without disconnecting clients.
 package final class TokenKeys: TokenVerifier {
-    /// Clocks of servers differ a little, and a token may be used as soon as it is made.
+    /// Allows for clock skew, because a token may be used as soon as it is issued.
     private static let leeway: Timestamp = 60_000
-    /// How long a new key may take to appear at an address after the first token that it has signed.
+    /// How long a new key may take to appear at the JWKS URL after the first token that it signed.
     private static let timeout: Timestamp = 60_000
-    /// The most keys that are tried for a token that names none.
+    /// The maximum number of keys that are tried for a token that names none.
     private static let triesMax = 8
 
     private let rules: RankedLock<TokenRules>
 
-    /// The keys come from an address, so a new one may be there before it is known here.
+    /// The keys are fetched from a URL, so a new one may be in use before this node has it.
     private let areFetched: Bool
 
     private struct Missing {
-        /// When somebody first needed a key that is not known, by the key's name or by the token.
+        /// When an unknown key was first needed, by key id or by token.
         var since: [String: Timestamp] = [:]
-        /// Nobody has looked for keys since the last one was missing.
+        /// The keys have not been fetched since the last miss.
         var isNew = false
     }
     private let missing = RankedLock(.registry, Missing())
@@ -78,10 +78,11 @@ package final class TokenKeys: TokenVerifier {
         missing.withLock { $0.since = [:] }
     }
 
-    /// The address of the keys does not answer, so nobody knows whether they are there.
+    /// Restarts the wait for missing keys. While their URL is unreachable, there is no telling whether they exist.
     package func waitLonger() { missing.withLock { $0.since = [:] } }
 
-    /// The reason for refusing a token whose key may still come. If it does not, a token of today's key helps.
+    /// The refusal for a token whose key may yet be fetched. If the key never appears, the client needs a new token,
+    /// signed with a current key.
     private func refusal(
         of token: SignedToken,
         at time: Timestamp,
@@ -89,7 +90,7 @@ package final class TokenKeys: TokenVerifier {
         _ text: String
     ) -> TokenRefusal {
         guard areFetched else { return TokenRefusal(reason, text) }
-        // Whoever lies about the end of an unknown token only harms himself.
+        // The expiry is unverified here, but forging it only gets the sender refused.
         if let members = try? token.claims(), let end = try? TokenClaims.time(members, "exp"), end <= time {
             return TokenRefusal(reason, text, remedy: .newToken)
         }
@@ -112,7 +113,7 @@ package final class TokenKeys: TokenVerifier {
         let token = try SignedToken(token)
         let keys = try candidates(for: token, in: rules.keys, at: time)
         guard keys.contains(where: { $0.hasSigned(token.signed, signature: token.signature, token.algorithm) }) else {
-            // Another key may have signed it. Some issuers give all of theirs the same name, or none.
+            // Another key may have signed it. Some issuers give all their keys the same id, or none.
             throw refusal(of: token, at: time, .signature, "the token's signature is not valid")
         }
         let members = try token.claims()
@@ -126,12 +127,12 @@ package final class TokenKeys: TokenVerifier {
             throw TokenRefusal(.audience, "the token is for another audience: aud")
         }
         if !rules.issuer.isEmpty, members.string("iss") != rules.issuer {
-            throw TokenRefusal(.issuer, "the token is of another issuer: iss")
+            throw TokenRefusal(.issuer, "the token is from another issuer: iss")
         }
         return try TokenClaims(members, rolesIn: rules.roles)
     }
 
-    /// A token that names its key is checked with no other one, unless the keys have no names.
+    /// A token with a key id is only checked against that key, unless the keys have no ids.
     private func candidates(
         for token: SignedToken,
         in keys: [TokenKey],

@@ -121,8 +121,8 @@ final class ClientCore: @unchecked Sendable {
         let doublings = min(max(failures - urls.count, 0), 16)
         let low = settings.backoffMilliseconds.lowerBound
         let most = min(settings.backoffMilliseconds.upperBound, low << Int64(doublings))
-        // The other nodes are tried almost at once. After that, the pauses are random, so that clients do not all
-        // reconnect at the same time.
+        // The other nodes are tried almost immediately. After that, the backoff is randomized, so that clients do not
+        // all reconnect at the same time.
         let wait = failures < urls.count ? Int64.random(in: 0...low) : Int64.random(in: low...max(low, most))
         loop.assumeIsolated().scheduleTask(in: .milliseconds(wait)) { [weak self] in self?.dial() }
     }

@@ -1,6 +1,6 @@
 /// A position in a room's history: the client has all messages up to `offset`.
 public struct RoomPosition: Equatable, Sendable {
-    /// The history that the offset belongs to. A room that has ended and begins again has a new epoch.
+    /// The history that the offset belongs to. A room that is deleted and created again has a new epoch.
     public var epoch: UInt64
     /// The offset of the last message, or 0 before the first one.
     public var offset: UInt64
@@ -104,7 +104,7 @@ public struct SubscriptionOptions: Sendable {
     public struct Acknowledgement: Sendable {
         /// The name of a durable cursor. If empty, the acknowledgements only last as long as the session.
         public var cursor: String
-        /// The most unacknowledged messages. 0 selects the server's default.
+        /// The maximum number of unacknowledged messages. 0 selects the server's default.
         public var window: UInt32
 
         /// Creates the settings. Without a cursor, the position is lost when the session ends.
@@ -118,7 +118,7 @@ public struct SubscriptionOptions: Sendable {
     public var start = Start.now
     /// Nil disables acknowledgements: messages then count as processed when they are sent.
     public var acknowledgement: Acknowledgement?
-    /// The most events that may wait for the reader. If there are more, the subscription ends.
+    /// The maximum number of events that may wait for the reader. If there are more, the subscription ends.
     public var buffer = 65_536
 
     /// By default, a subscription begins with the next message and uses no acknowledgements.
@@ -140,11 +140,11 @@ public struct ClientSettings: Sendable {
     public var requestMilliseconds: Int64 = 15_000
     /// The range of the random pause between attempts to connect. The upper limit doubles with each attempt.
     public var backoffMilliseconds: ClosedRange<Int64> = 100...5000
-    /// If false, the client ends together with its first connection.
+    /// If false, the client closes when its first connection does.
     public var reconnects = true
     /// The largest message that the client accepts, in bytes.
     public var maxMessageSize = 16 << 20
-    /// The most requests without a reply. Further ones fail at once.
+    /// The maximum number of requests without a reply. Further ones fail immediately.
     public var requestsInFlight = 65_536
     package var duplicateWindow = DuplicateWindow()
 

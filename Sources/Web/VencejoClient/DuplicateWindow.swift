@@ -2,18 +2,18 @@ import NIOCore
 import Primitives
 
 /// The ids of recently received messages. Messages are delivered at least once, and this window is used to drop
-/// repeats. Time is an input.
+/// duplicates. Time is an input.
 package struct DuplicateWindow: Sendable {
     private struct Entry: Sendable {
         var id: [UInt8]
         var time: Instant
     }
 
-    /// The most ids to remember. The oldest are removed first.
+    /// The maximum number of ids to remember. The oldest are removed first.
     package let capacity: Int
     /// How long an id is remembered.
     package let lifetime: Interval
-    /// The number of repeats found.
+    /// The number of duplicates found.
     package private(set) var duplicates: UInt64 = 0
     private var known: Set<[UInt8]> = []
     private var order = CircularBuffer<Entry>()
@@ -26,8 +26,8 @@ package struct DuplicateWindow: Sendable {
 
     package var count: Int { order.count }
 
-    /// Returns true if the id is new, and remembers it. Returns false for a repeat. `now` must not go back. A message
-    /// without an id is always new.
+    /// Returns true if the id is new, and remembers it. Returns false for a duplicate. `now` must not go back. A
+    /// message without an id is always new.
     package mutating func isNew(_ id: [UInt8], now: Instant) -> Bool {
         while let oldest = order.first, now - oldest.time > lifetime { forgetOldest() }
         guard !id.isEmpty else { return true }

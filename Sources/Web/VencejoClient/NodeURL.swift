@@ -1,6 +1,6 @@
 import WebSocket
 
-/// The address of a node's gateway: `ws://host:port/path`, or `wss://…` with TLS.
+/// The URL of a node's gateway: `ws://host:port/path`, or `wss://…` with TLS.
 struct NodeURL: Equatable, Sendable {
     var host: String
     var port: Int

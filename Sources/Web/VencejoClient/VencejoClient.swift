@@ -5,7 +5,7 @@ import NIOPosix
 /// A client of a Vencejo cluster that publishes, subscribes and reads histories. It keeps one connection. If that ends,
 /// it connects to another node and continues its subscriptions after their last positions.
 ///
-/// Messages are delivered at least once. Repeats within a bounded window are dropped.
+/// Messages are delivered at least once. Duplicates within a bounded window are dropped.
 ///
 ///     let client = try await VencejoClient.connect(["ws://n1.example:8000", "ws://n2.example:8000"])
 ///     try await client.publish("lobby", Array(#"{"hello":"world"}"#.utf8), idempotencyKey: "order-17")

@@ -20,7 +20,7 @@ package struct CloseCode: RawRepresentable, Hashable, Sendable, CustomStringConv
     package static let serviceRestart = CloseCode(1012)
     package static let tryAgainLater = CloseCode(1013)
 
-    /// The codes used by this program, or by clients that have no codes of their own.
+    /// The codes used by Vencejo, or by clients that have no codes of their own.
     package static let common: [CloseCode] = [
         normal, goingAway, protocolError, unsupportedData, noStatus, abnormal, invalidPayload, policyViolation,
         messageTooBig, internalError, serviceRestart, tryAgainLater,

@@ -178,8 +178,8 @@ private struct FrameHeader {
 }
 
 extension [UInt8] {
-    /// Makes room for `count` more bytes with geometric growth. Plain `reserveCapacity` would grow to the exact size,
-    /// which makes repeated appends quadratic.
+    /// Reserves capacity for `count` more bytes with geometric growth. Plain `reserveCapacity` would grow to the exact
+    /// size, which makes repeated appends quadratic.
     @usableFromInline mutating func reserveFree(_ count: Int) {
         let needed = self.count + count
         if needed > capacity { reserveCapacity(Swift.max(needed, capacity * 2)) }

@@ -17,8 +17,7 @@ package struct UpgradeRequest: Equatable, Sendable {
 package enum HandshakeRefusal: Error, Equatable {
     case methodNotAllowed
     case notHTTP11
-    /// `Upgrade: websocket` or `Connection: upgrade` is missing, for example because the address was opened in a
-    /// browser.
+    /// `Upgrade: websocket` or `Connection: upgrade` is missing, for example because the URL was opened in a browser.
     case upgradeRequired
     case unsupportedVersion
     case invalidKey
@@ -39,7 +38,7 @@ package enum HandshakeRefusal: Error, Equatable {
         case .methodNotAllowed: "a WebSocket handshake is a GET"
         case .notHTTP11: "a WebSocket handshake needs HTTP/1.1; a proxy may be speaking HTTP/1.0 to this node"
         case .upgradeRequired:
-            "this address speaks WebSocket; a proxy in between must pass on the headers Upgrade and Connection"
+            "this endpoint speaks WebSocket; a proxy in between must pass on the headers Upgrade and Connection"
         case .unsupportedVersion: "WebSocket version 13 only"
         case .invalidKey: "invalid Sec-WebSocket-Key"
         case .invalidSubprotocols: "invalid Sec-WebSocket-Protocol"
@@ -63,7 +62,7 @@ package enum HandshakeRefusal: Error, Equatable {
 /// The opening handshake. The caller provides SHA-1, because the only crypto library of the process is in another
 /// module.
 package enum Handshake {
-    /// The most subprotocols that a client may offer.
+    /// The maximum number of subprotocols that a client may offer.
     package static let subprotocolLimit = 16
 
     /// Checks an upgrade request. The caller checks the path and whether the origin is allowed.

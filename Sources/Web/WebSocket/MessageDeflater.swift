@@ -20,7 +20,7 @@ package final class MessageDeflater {
         stream.initialize(to: z_stream())
         let size = Int32(MemoryLayout<z_stream>.size)
         let outcome = deflateInit2_(stream, level, Z_DEFLATED, -15, 8, Z_DEFAULT_STRATEGY, ZLIB_VERSION, size)
-        precondition(outcome == Z_OK, "zlib does not start: \(outcome)")
+        precondition(outcome == Z_OK, "zlib failed to initialize: \(outcome)")
     }
 
     deinit {
@@ -60,7 +60,7 @@ package final class MessageInflater {
         stream = .allocate(capacity: 1)
         stream.initialize(to: z_stream())
         let outcome = inflateInit2_(stream, -15, ZLIB_VERSION, Int32(MemoryLayout<z_stream>.size))
-        precondition(outcome == Z_OK, "zlib does not start: \(outcome)")
+        precondition(outcome == Z_OK, "zlib failed to initialize: \(outcome)")
     }
 
     deinit {

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Client commands (Centrifugo protocol v2)")
 struct ClientFrameDecoderTests {
-    @Test("connect with everything")
+    @Test("connect with every field")
     func connect() throws {
         let command = try decodeOne(
             #"{"connect":{"token":"t.o.k","data":{"a": 1},"name":"js","version":"5.0","#
@@ -49,7 +49,7 @@ struct ClientFrameDecoderTests {
         #expect(plain.acknowledgement == nil && plain.position.epoch == .none)
     }
 
-    @Test("members that change the meaning are reported, empty ones and offers are not")
+    @Test("unsupported members that change the meaning are reported, but not empty or optional ones")
     func unsupported() throws {
         func names(_ members: String) throws -> [String] {
             guard
@@ -148,7 +148,7 @@ struct ClientFrameDecoderTests {
     }
 
     @Test(
-        "what ends the connection: broken JSON, other JSON, commands nobody can answer",
+        "invalid JSON, non-objects and commands without an id close the connection",
         arguments: [
             "{", "{\"id\":1,}", "x", "{\"id\":1,\"publish\":{\"channel\":\"a\",\"data\":{]}}",
             "{\"id\":1,\"rpc\":{\"data\":\"\u{1}\"}}",
@@ -165,7 +165,7 @@ struct ClientFrameDecoderTests {
         #expect(throws: ClientFrameError.self) { try decode(text) }
     }
 
-    @Test("what is answered with an error: unknown methods (104), wrong shapes (107)")
+    @Test("unknown methods (104) and malformed commands (107) get an error reply")
     func badRequests() throws {
         #expect(try decodeOne(#"{"id":1}"#).method == .invalid(.methodNotFound))
         #expect(try decodeOne(#"{"id":1,"dance":{}}"#).method == .invalid(.methodNotFound))
@@ -199,12 +199,12 @@ struct ClientFrameDecoderTests {
             let command = try decodeOne("{\"id\":9,\(body)}")
             #expect(command == ClientCommand(id: 9, method: .invalid(.badRequest)), "\(body)")
         }
-        // A bad command does not spoil the next one.
+        // A bad command does not affect the next one.
         for bad in ["{}", #"{"channel":"a","data":\#(nested(65))}"#] {
             let both = try decode("{\"id\":1,\"publish\":\(bad)}\n{\"id\":2,\"ping\":{}}")
             #expect(both.map(\.method) == [.invalid(.badRequest), .ping])
         }
-        // The levels around a message do not count.
+        // The nesting of the envelope does not count.
         let deep = try decodeOne(#"{"id":1,"publish":{"channel":"a","data":\#(nested(64))}}"#)
         guard case .publish = deep.method else { return #expect(Bool(false), "\(deep)") }
         let history = #"{"id":1,"history":{"publications":[{"offset":1,"data":\#(nested(64))}]}}"#
@@ -218,7 +218,7 @@ struct ClientFrameDecoderTests {
         #expect(try decodeOne("{\"id\":1,\"rpc\":{\"data\":\(nested(65))}}").method == .invalid(.badRequest))
     }
 
-    @Test("a frame cut anywhere is refused, and mutated frames never trap")
+    @Test("a frame truncated anywhere is refused, and mutated frames never trap")
     func fuzz() {
         let seed =
             #"{"id":1,"connect":{"token":"t","subs":{"a":{"recover":true,"epoch":"ff","offset":1}},"#

@@ -67,7 +67,7 @@ struct JSONScannerTests {
         #expect((try? validate(ascii("[1,") + [0x80] + ascii("]"))) == nil)
     }
 
-    @Test("every special byte is found at every place of a string")
+    @Test("every special byte is found at every position of a string")
     func specialBytes() {
         for length in 0...20 {
             for place in 0...length {
@@ -186,7 +186,7 @@ struct JSONScannerTests {
         #expect(encoded { JSONWriter.append(value: slice("{\n\"a\":\r\n1}"), to: &$0) } == "{ \"a\":  1}")
     }
 
-    @Test("every line break of a value is found, wherever it stands")
+    @Test("every line break of a value is found, at any position")
     func lineBreaks() {
         for length in 0...20 {
             for place in 0...length {

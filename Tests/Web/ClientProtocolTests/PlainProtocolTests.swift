@@ -20,7 +20,7 @@ struct PlainProtocolTests {
         )
     }
 
-    @Test("a room makes it a message of that room")
+    @Test("a message with a room is published to that room")
     func rooms() throws {
         let message = try decode(#"{"type":"message","room":"lobby","user":null,"content":1}"#)
         #expect(message == .message(content: slice("1"), user: slice("null"), room: slice("lobby")))
@@ -40,7 +40,7 @@ struct PlainProtocolTests {
         #expect(try decode(#"{"type":"pong"}"#) == .pong)
     }
 
-    @Test("wrong messages get an error, broken JSON is thrown")
+    @Test("invalid messages get an error, and invalid JSON throws")
     func refusals() throws {
         for text in [
             "{}", "[]", "1", "null", #"{"content":1}"#, #"{"user":1}"#, #"{"type":"join"}"#,

@@ -4,7 +4,7 @@ import Testing
 @testable import ClientProtocol
 
 @Suite struct PresenceTests {
-    @Test("presence takes a cursor and a limit, and refuses those that no result has named")
+    @Test("presence takes a cursor and a limit, and refuses invalid ones")
     func commands() throws {
         func method(_ members: String) throws -> ClientCommand.Method {
             try decodeOne(#"{"id":1,"presence":{"channel":"a",\#(members)}}"#).method
@@ -38,7 +38,7 @@ import Testing
             (ServerMethod.presence, "{}", "channel is missing"),
             (.presence, #"{"channel":1}"#, "channel must be the name of a room"),
             (.presence, #"{"channel":"a","limt":1}"#, #"unknown field "limt": did you mean limit?"#),
-            (.presence, #"{"channel":"a","cursor":"?"}"#, "cursor must be the cursor in the former page's result"),
+            (.presence, #"{"channel":"a","cursor":"?"}"#, "cursor must be the cursor in the previous page's result"),
             (.presenceStats, #"{"channel":"a","limit":1}"#, #"unknown field "limit": there are channel"#),
             (.presenceStats, "[]", #"the body must be a JSON object such as {"channel":"news"}"#),
         ]

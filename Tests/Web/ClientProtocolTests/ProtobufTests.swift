@@ -23,7 +23,7 @@ struct ProtobufTests {
         return commands
     }
 
-    // The frames were written by the reference's own schema (centrifuge-python, client_pb2).
+    // The frames were generated with the reference schema (centrifuge-python, client_pb2).
     @Test(
         "a command means the same in both formats",
         arguments: [
@@ -87,13 +87,13 @@ struct ProtobufTests {
         )
     }
 
-    @Test("a field that is out of bounds makes the command bad; broken bytes end the connection")
+    @Test("an out-of-bounds field invalidates the command; malformed bytes close the connection")
     func refusals() throws {
         func bad(_ command: [UInt8]) throws -> Bool { try Self.decode(command)[0].method == .invalid(.badRequest) }
         #expect(try bad(command(1, 5, text(1, "a\n"))))
         #expect(try bad(command(1, 5, text(1, String(repeating: "a", count: 256)))))
         #expect(try bad(command(1, 5, [])))
-        #expect(try bad(command(1, 5, number(1, 7))), "a number where a text belongs")
+        #expect(try bad(command(1, 5, number(1, 7))), "a number instead of a string")
         #expect(try bad(command(1, 7, text(1, "a") + text(2, "1") + message(1002, []))), "a producer without a name")
         #expect(try bad(command(1, 7, text(1, "a"))), "nothing to publish")
         #expect(try bad(framed(number(1, 1) + message(5, text(1, "a")) + message(6, text(1, "a")))), "two methods")
@@ -169,7 +169,7 @@ struct ProtobufTests {
         #expect(out == [0])
     }
 
-    // MARK: Writing as the format's description has it
+    // MARK: Encoding by the specification
 
     private func varint(_ value: UInt64) -> [UInt8] {
         value < 128 ? [UInt8(value)] : [UInt8(value & 127) | 128] + varint(value >> 7)

@@ -15,7 +15,7 @@ struct PublishBodyTests {
     }
 
     @Test(
-        "an unknown, missing or wrong field is named, and the likely one with it",
+        "an unknown, missing or invalid field is named, with a suggestion",
         arguments: [
             (#"{"chanel":"a","data":1}"#, #"unknown field "chanel": did you mean channel?"#),
             (#"{"channel":"a","data":1,"idempotencyKey":"k"}"#, "did you mean idempotency_key?"),
@@ -28,7 +28,7 @@ struct PublishBodyTests {
             ),
             (#"{"data":1}"#, "channel is missing"),
             (#"{"channel":"a"}"#, "data is missing"),
-            (#"{"channel":"a","data":1,"b64data":"aGk="}"#, "data and b64data are both there"),
+            (#"{"channel":"a","data":1,"b64data":"aGk="}"#, "data and b64data are both set"),
             (
                 #"{"channel":"a","data":1,"ttl_ms":"5s"}"#,
                 #"ttl_ms must be a whole number of milliseconds, such as 5000, not "5s""#
@@ -36,8 +36,8 @@ struct PublishBodyTests {
             (#"{"channel":"a","data":1,"ttl_ms":-1}"#, "not -1"),
             (#"{"channel":7,"data":1}"#, "channel must be the name of a room"),
             (#"{"channel":"a\n","data":1}"#, "without control characters"),
-            (#"{"channel":"a","data":1,"tags":{"a":1}}"#, "tags must be an object whose values are texts"),
-            (#"{"channel":"a","b64data":"a"}"#, "b64data must be a text in base64"),
+            (#"{"channel":"a","data":1,"tags":{"a":1}}"#, "tags must be an object whose values are strings"),
+            (#"{"channel":"a","b64data":"a"}"#, "b64data must be a base64 string"),
             (#"{"channel":"a","data":1,"idempotency_key":5}"#, "idempotency_key must be a text"),
         ]
     )
@@ -48,7 +48,7 @@ struct PublishBodyTests {
     }
 
     @Test(
-        "what is no JSON is shown by its place and reason",
+        "invalid JSON is reported with its position and the reason",
         arguments: [
             (
                 "{\"channel\":\"a\",\n \"data\":1,}",
@@ -57,13 +57,13 @@ struct PublishBodyTests {
             (#"{"channel":"é","data":1 "tags":{}}"#, "line 1, column 25: unexpected quotation mark"),
             (
                 #"{'channel':'a'}"#,
-                "line 1, column 2: unexpected \"'\": texts and names stand in straight double quotes"
+                "line 1, column 2: unexpected \"'\": strings and names need straight double quotes"
             ),
             (#"{“channel”:"a"}"#, "straight double quotes"),
-            (#"{"channel":"a","data":True}"#, "line 1, column 23: unexpected \"T\": texts stand in double quotes"),
+            (#"{"channel":"a","data":True}"#, "line 1, column 23: unexpected \"T\": strings need double quotes"),
             (#"{"channel":"a","data":1"#, "ends too early"),
-            ("{\"channel\":\"a\",\"data\":\"x\ny\"}", "a line break or tab inside a text"),
-            (#"{"channel":"a","data":1,"data":2}"#, "this field is there twice"),
+            ("{\"channel\":\"a\",\"data\":\"x\ny\"}", "a line break or tab inside a string"),
+            (#"{"channel":"a","data":1,"data":2}"#, "this field occurs twice"),
             (#"{"channel":"a","data":1}{}"#, "line 1, column 25: the JSON has ended"),
             ("", "the body is empty"), (" \n", "the body is empty"), ("[]", "the body must be a JSON object such as"),
             ("channel=a&data=1", "the body must be a JSON object such as"), ("null", "must be a JSON object"),
@@ -75,7 +75,7 @@ struct PublishBodyTests {
         #expect(!found.isJSON)
     }
 
-    @Test("a byte order mark is passed over, and other encodings are named")
+    @Test("a byte order mark is skipped, and other encodings are named")
     func encodings() throws {
         let body = ascii(#"{"channel":"a","data":"é"}"#)
         let marked = try ServerAPI.decodePublish(([0xEF, 0xBB, 0xBF] + body)[...])
@@ -89,7 +89,7 @@ struct PublishBodyTests {
         #expect(refusal(latin)?.message.contains("column 27: this is not UTF-8") == true, "\(refusal(latin)!)")
     }
 
-    @Test("what libraries for Centrifugo send is taken: flags that are off, delta, and empty data beside bytes")
+    @Test("quirks of Centrifugo's libraries are accepted: false flags, delta, and empty data next to b64data")
     func libraries() throws {
         let quiet =
             #""skip_history":false,"tags":null,"idempotency_key":"","delta":true,"version":0,"version_epoch":"""#

@@ -33,7 +33,7 @@ import Testing
     }
 
     @Test(
-        "a wrong body is refused with the place of the mistake",
+        "an invalid body is refused with the location of the error",
         arguments: [
             (ServerMethod.broadcast, #"{"data":1}"#, "channels is missing"),
             (.broadcast, #"{"channels":[],"data":1}"#, "channels is missing, or empty"),

@@ -7,7 +7,7 @@ import Testing
 
 @Suite(.serialized, .ownThread)
 struct AccessTests {
-    @Test("a personal room is read by its user alone, a namespace's rules hold for every client, a backend may do all")
+    @Test("only its user reads a personal room, namespace rules apply to all clients, and backends are exempt")
     func decide() {
         let open = AccessRules()
         let closed = AccessRules(
@@ -74,7 +74,7 @@ struct AccessTests {
         #expect(Access.decide(ann, .publish, RoomName("#bob"), under: open) == .personalRoom)
     }
 
-    @Test("who may read may not publish, whether a role or the token says so")
+    @Test("permission to read does not imply permission to publish, whether from a role or a token")
     func readersOnly() {
         let rules = AccessRules(
             anonymousSubscribe: false,
@@ -91,7 +91,7 @@ struct AccessTests {
         }
     }
 
-    /// A way to read a room: what is asked, and on which connection.
+    /// One way to read a room: a request, and the kind of connection to send it on.
     private struct Door: Sendable {
         var name: String
         var path = "/connection/websocket"
@@ -112,7 +112,7 @@ struct AccessTests {
         Door(name: "/ws room", path: "/ws?room=%23bob"),
     ]
 
-    @Test("no way in gives one user's room to another, and each gives him his own")
+    @Test("every way of reading serves a user's own room, and none exposes another user's")
     func everyDoor() async throws {
         let node = try await TestNode.start { $0.broadcastRoom = "" }
         await node.publish("#bob", #""secret""#)
@@ -128,7 +128,7 @@ struct AccessTests {
                 }
                 let question = door.ask("#bob")
                 if !question.isEmpty { client.say(question) }
-                // What is published from now on, and a sign of life behind it.
+                // A live publication, followed by a sentinel that the client does receive.
                 await node.publish("#bob", #""later secret""#)
                 client.say(door.path.hasPrefix("/ws") ? #"{"type":"ping"}"# : #"{"id":9,"ping":{}}"#)
                 while let text = client.text() {
@@ -146,7 +146,7 @@ struct AccessTests {
         await node.stop()
     }
 
-    @Test("a browser that a proxy puts on a backend's connection has none of the backend's rights")
+    @Test("a browser whose request a proxy sends over a backend's connection does not inherit its permissions")
     func sharedConnection() async throws {
         let closed = GatewayNamespace.closed("closed:")
         let node = try await TestNode.start {

@@ -11,10 +11,10 @@ import Sessions
 import Testing
 import WebSocket
 
-/// Who a client without a token is, by the word of others.
+/// Identifying clients without a token, through a backend or a trusted proxy.
 @Suite(.serialized, .ownThread)
 struct AuthorityTests {
-    /// Answers by the cookie, one turn of the loop later.
+    /// Identifies a client by its cookie, one turn of the loop later.
     private final class Backend: ClientAuthorizer, @unchecked Sendable {
         let loop: Shard
         init(_ loop: Shard) { self.loop = loop }
@@ -49,7 +49,7 @@ struct AuthorityTests {
     }
 
     @Test(
-        "a backend says who a client is before its WebSocket is accepted, and others are sent away"
+        "a backend identifies a client before the upgrade, and unknown clients are refused"
     )
     func backend() async throws {
         let node = try await TestNode.start {
@@ -79,7 +79,7 @@ struct AuthorityTests {
         await node.stop()
     }
 
-    @Test("a user who was revoked before the backend's answer came does not get in by that answer")
+    @Test("a user who is revoked while the backend's response is in flight is refused")
     func revokedMeanwhile() async throws {
         let node = try await TestNode.start { $0.hasAuthorizer = true }
         let loop = node.shards[0]
@@ -97,7 +97,7 @@ struct AuthorityTests {
         await node.stop()
     }
 
-    @Test("a trusted proxy names the user in a header; what others write there does not count")
+    @Test("a trusted proxy names the user in a header, which is ignored from anyone else")
     func proxies() async throws {
         for (proxy, isKnown) in [("127.0.0.0/8", true), ("10.0.0.0/8", false)] {
             let node = try await TestNode.start {
@@ -173,11 +173,11 @@ struct AuthorityTests {
         late.say(#"{"id":2,"connect":{"token":"new"}}"#)
         #expect(late.text()?.contains("client") == true)
         clients[2].say(#"{"id":3,"refresh":{"token":"old"}}"#)
-        #expect(clients[2].frame() == .close(3005), "after which it connects anew")
+        #expect(clients[2].frame() == .close(3005), "after which it reconnects")
         await node.stop()
     }
 
-    @Test("a publication says who has sent it, if all nodes can read that and the client has proved who it is")
+    @Test("a publication names its sender if all nodes support that and the client is authenticated")
     func senders() async throws {
         var tokens = NamedTokens()
         tokens.add("ann", user: "ann", info: #"{"name":"Ann"}"#)
@@ -205,7 +205,7 @@ struct AuthorityTests {
         await node.stop()
     }
 
-    @Test("the HTTP client sends requests side by side and one after the other, and says why one has failed")
+    @Test("the HTTP client sends concurrent and sequential requests, and reports why one failed")
     func client() async throws {
         let node = try await TestNode.start { _ in }
         func send(_ text: String, times: Int) async throws -> [String] {
@@ -236,7 +236,7 @@ struct AuthorityTests {
         await node.stop()
     }
 
-    @Test("requests without an answer do not keep their connections from later ones")
+    @Test("unanswered requests do not tie up connections that later ones need")
     func silence() async throws {
         let node = try await TestNode.start { _ in }
         let loop = node.shards[0]

@@ -12,7 +12,7 @@ import WebSocket
 /// Backends that were written for Centrifugo's connect proxy, over real connections.
 @Suite(.serialized, .ownThread)
 struct BackendTests {
-    /// Keeps what operators would read in the log.
+    /// Collects the log lines.
     final class Lines: Sendable {
         private let lines = RankedLock(.registry, [String]())
         var all: [String] { lines.withLock { $0 } }
@@ -24,7 +24,7 @@ struct BackendTests {
 
     private let lines = Lines()
 
-    /// Starts a node that asks the backend for everybody.
+    /// Starts a node that authenticates every client through the backend.
     private func start(_ backend: HookServer) async throws -> TestNode {
         let lines = lines
         let node = try await TestNode.start {
@@ -57,7 +57,7 @@ struct BackendTests {
         try #require(try JSONSerialization.jsonObject(with: Data(text.utf8)) as? [String: Any])
     }
 
-    @Test("a browser's fields reach a strict backend, each once")
+    @Test("a browser's headers reach a strict backend, each once")
     func fields() async throws {
         let backend = try HookServer { request in
             let lines = request.lowercased().split(separator: "\r\n", omittingEmptySubsequences: false).prefix {
@@ -83,7 +83,7 @@ struct BackendTests {
         await node.stop()
     }
 
-    @Test("the backend hears what the client says, and the client what the backend answers, by one id")
+    @Test("data passes between client and backend in both directions, under the same client id")
     func data() async throws {
         let backend = try HookServer { _ in
             HookServer.response(
@@ -134,7 +134,7 @@ struct BackendTests {
         client.say(#"{"id":1,"connect":{}}"# + "\n" + #"{"id":2,"subscribe":{"channel":"a"}}"#)
         #expect(client.text() == #"{"id":1,"error":{"code":1000,"message":"busy","temporary":true}}"#)
         client.say(#"{"id":3,"connect":{"data":"final"}}"#)
-        #expect(client.text() == #"{"id":3,"error":{"code":1000,"message":"busy"}}"#, "nobody gets in unasked")
+        #expect(client.text() == #"{"id":3,"error":{"code":1000,"message":"busy"}}"#, "no client bypasses the backend")
         #expect(lines.all.count == 1 && lines.all.first?.contains("error 1000, busy") == true, "\(lines.all)")
         #expect(await node.metrics.refused(ClientRefusal.backend) == 2)
         // Each of them costs the backend a request.
@@ -144,7 +144,7 @@ struct BackendTests {
         await node.stop()
     }
 
-    @Test("a backend that refuses the request itself is a temporary error, and the log has its status and words")
+    @Test("a backend that refuses the request itself is a temporary error, and the log has its status and body")
     func statuses() async throws {
         for status in ["400 Bad Request", "401 Unauthorized", "403 Forbidden", "500 Oops"] {
             let backend = try HookServer { _ in HookServer.response("it is\nbroken", status: status) }
@@ -188,9 +188,9 @@ struct BackendTests {
         await node.stop()
     }
 
-    // MARK: What operators read
+    // MARK: Logging
 
-    @Test("whoever is turned away is in the log with the reason, once a minute, and always counted")
+    @Test("refused clients are always counted, and logged with the reason once a minute")
     func turnedAway() async throws {
         let lines = lines
         let node = try await TestNode.start {
@@ -222,7 +222,7 @@ struct BackendTests {
         await node.stop()
     }
 
-    @Test("a line of the log says how many others there were since the last one")
+    @Test("a log line says how many were suppressed since the last one")
     func logPause() {
         let lines = lines
         let log = RefusalLog { refusal, _, unwritten in lines.add("\(refusal!) \(unwritten)") }
@@ -234,14 +234,14 @@ struct BackendTests {
         #expect(lines.all == ["slow 0", "origin 0", "slow 2", "origin 2", "slow 1", "origin 1"])
     }
 
-    @Test("what a client writes cannot begin a line of the log")
+    @Test("a client cannot forge log lines")
     func forgedLines() {
         let lines = lines
         lines.log.note(.credentials, at: .zero) { "no key \"a\n2026 error\u{1B}[1m\u{2028}\u{85}é\"" }
         #expect(lines.all == ["credentials: no key \"a\u{FFFD}2026 error\u{FFFD}[1m\u{FFFD}\u{FFFD}é\""])
     }
 
-    @Test("rights that have no effect are in the log, and the client is in")
+    @Test("ignored permissions are logged, and the client is accepted")
     func ignoredRights() async throws {
         let data = String(repeating: "x", count: 70_000)
         let backend = try HookServer { _ in

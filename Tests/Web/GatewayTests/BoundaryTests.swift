@@ -6,7 +6,7 @@ import Rooms
 import Sessions
 import Testing
 
-/// Where one user's rights end and another's begin, and the last input that is still accepted.
+/// Edge cases of isolation between users, and inputs right at the limits.
 @Suite(.serialized, .ownThread)
 struct BoundaryTests {
     private let rules = AccessRules(
@@ -23,7 +23,7 @@ struct BoundaryTests {
         return Identity(claims)
     }
 
-    @Test("a user whose name begins or ends like an owner's is no owner", arguments: [Action.read, .publish])
+    @Test("a user whose name begins or ends like an owner's is not an owner", arguments: [Action.read, .publish])
     func similarNames(_ action: Action) {
         let room = RoomName("dm#ann,bob")
         #expect(Access.decide(identity("bob"), action, room, under: rules) == nil)
@@ -32,7 +32,7 @@ struct BoundaryTests {
         }
     }
 
-    @Test("a token that names a private room gives the right to read it, and not to publish")
+    @Test("a token that names a private room grants permission to read it, and not to publish")
     func privateRooms() {
         let (member, room) = (identity("ann", rooms: ["$board"]), RoomName("$board"))
         #expect(Access.decide(member, .read, room, under: rules) == nil)

@@ -23,7 +23,7 @@ struct ClientTests {
         #expect(isNew([1], at: 3), "pushed out by newer ones")
         #expect(!isNew([4], at: 12))
         #expect(isNew([4], at: 13), "too old")
-        #expect(isNew([], at: 13) && isNew([], at: 13), "no id, no memory")
+        #expect(isNew([], at: 13) && isNew([], at: 13), "messages without an id are not tracked")
         #expect(window.duplicates == 2)
     }
 
@@ -71,7 +71,7 @@ struct ClientTests {
         await node.stop()
     }
 
-    @Test("when its node ends the client goes to the next one and continues without a loss")
+    @Test("when its node stops, the client fails over to the next one without losing messages")
     func failover() async throws {
         let first = try await TestNode.start()
         let second = try await TestNode.start()
@@ -105,7 +105,7 @@ struct ClientTests {
         await second.stop()
     }
 
-    @Test("a message that is too large is told from a lost connection: nothing was done, and what the limit is")
+    @Test("an oversized message fails with the limit and a known outcome, unlike a lost connection")
     func tooLarge() async throws {
         let node = try await TestNode.start { $0.maxSize = 1000 }
         let large = Array("\"\(String(repeating: "x", count: 1000))\"".utf8)
@@ -128,7 +128,7 @@ struct ClientTests {
         await node.stop()
     }
 
-    @Test("a node that does not take the client is not one that cannot be reached: its reason is told")
+    @Test("a node's refusal is reported with its reason, and not as unreachable")
     func refusedUpgrade() async throws {
         let node = try await TestNode.start()
         await node.onLoop { _, edge in edge.retire() }
@@ -137,7 +137,7 @@ struct ClientTests {
         await node.stop()
     }
 
-    @Test("a client that reaches nobody says so; a closed one refuses")
+    @Test("a client reports that no node is reachable, and a closed client refuses requests")
     func failures() async throws {
         await #expect(throws: ClientFailure.self) { try await VencejoClient.connect("ws://127.0.0.1:1") }
         await #expect(throws: ClientFailure.self) { try await VencejoClient.connect("http://127.0.0.1") }

@@ -91,7 +91,7 @@ struct DeliveryTests {
             var linger = linger(l_onoff: 1, l_linger: 0)
             setsockopt(broken.descriptor, SOL_SOCKET, SO_LINGER, &linger, socklen_t(MemoryLayout.size(ofValue: linger)))
             await node.publish("a", "1")
-            // Its end sends a reset, while more is on its way.
+            // Closing it sends a reset while more data is in flight.
         }
         for n in 2...20 { await node.publish("a", "\(n)") }
         for client in clients {
@@ -103,7 +103,7 @@ struct DeliveryTests {
         await node.stop()
     }
 
-    @Test("a stalled reader of a stored room is bounded, loses nothing, and harms nobody")
+    @Test("a stalled reader of a stored room is bounded, loses nothing, and does not affect others")
     func stalledStored() async throws {
         let node = try await TestNode.start {
             $0.writeLimit = 64 << 10
@@ -196,7 +196,7 @@ struct DeliveryTests {
         #expect(await node.metrics.pauses > 0)
         var last = 0
         while last < 299, let text = slow.text() { last = number(text) ?? last }
-        // More pings than fit into the time for which it may be slow.
+        // These pings take longer than the slow-client timeout.
         for _ in 0..<6 {
             #expect(slow.frame() == .text("{}"))
             slow.say("{}")
@@ -204,7 +204,7 @@ struct DeliveryTests {
         await node.stop()
     }
 
-    @Test("a gap in a room is told in its place, by either protocol")
+    @Test("a gap is announced in order with the room's messages, in both protocols")
     func gap() async throws {
         let node = try await TestNode.start { $0.broadcastRoom = "" }
         let plain = try RawClient(port: node.port)
@@ -228,7 +228,7 @@ struct DeliveryTests {
         await node.stop()
     }
 
-    @Test("a gap that meets a full queue is told later: the room goes on before it")
+    @Test("a gap that meets a full queue is announced later, because the room resumes before it")
     func gapAtFullQueue() async throws {
         let node = try await TestNode.start {
             $0.writeLimit = 64 << 10
@@ -247,7 +247,7 @@ struct DeliveryTests {
         await node.stop()
     }
 
-    @Test("a gap in a paused room is not told ahead of the messages before it")
+    @Test("a gap in a paused room is not announced ahead of the messages before it")
     func gapWhilePaused() async throws {
         let node = try await TestNode.start {
             $0.broadcastRoom = ""
@@ -261,7 +261,7 @@ struct DeliveryTests {
             guard let session = broker.rooms[0].paused.first?.0 else { return -1 }
             let before = edge.metrics.queuedBytes
             edge.handle([.gap(session, 0, Gap(from: 301, to: 302, reason: .trimmed))])
-            // Neither queued, nor taken for the place at which the room goes on.
+            // The gap is neither queued nor used as the offset at which the room resumes.
             return broker.rooms[0].paused.first?.1 == 301 ? -1 : edge.metrics.queuedBytes - before
         }
         #expect(growth == 0)
@@ -291,7 +291,7 @@ struct DeliveryTests {
         await node.stop()
     }
 
-    @Test("on overflow only the less important messages go, and the critical ones leave first")
+    @Test("on overflow, only lower-priority messages are dropped, and critical ones are sent first")
     func priorities() async throws {
         let node = try await TestNode.start {
             $0.writeLimit = 64 << 10
@@ -324,7 +324,7 @@ struct DeliveryTests {
         #expect(dropped > 0 && noticed == Int(dropped))
         #expect(critical == Array(0..<20))
         #expect(low + noticed == 600)
-        // What waited when the critical messages came is behind them.
+        // The critical messages overtook those that were already queued.
         #expect(lowAfterCritical > 0)
         await node.stop()
     }
@@ -344,7 +344,7 @@ struct DeliveryTests {
         await node.stop()
     }
 
-    @Test("a reader that takes nothing is closed in time although more and more is written for it")
+    @Test("a stalled reader is closed on time even while messages keep arriving for it")
     func slowUnderTraffic() async throws {
         let node = try await TestNode.start {
             $0.writeLimit = 32 << 10
@@ -410,7 +410,7 @@ struct DeliveryTests {
         await node.stop()
     }
 
-    @Test("beyond max_queue unanswered requests reading stops, and goes on with the answers")
+    @Test("reading pauses at max_queue unanswered requests, and resumes with the replies")
     func inboundStops() async throws {
         let node = try await TestNode.start { $0.maxQueue = 4 }
         let client = try RawClient(port: node.port)
@@ -420,7 +420,7 @@ struct DeliveryTests {
         var accepted = 0
         var count = 0
         var rest: [UInt8] = []
-        // As much as TCP takes: the sender is held back in the end.
+        // Sends as much as TCP accepts, until backpressure stops the sender.
         for id in 2..<3000 {
             let frame = RawClient.frame("{\"id\":\(id),\"publish\":{\"channel\":\"a\",\"data\":\"\(filler)\"}}")
             var sent = client.sendWithoutWaiting(frame)
@@ -440,7 +440,7 @@ struct DeliveryTests {
         #expect(await node.onLoop { broker, _ in broker.silenced.count } == 4)
         #expect(await node.metrics.readPauses >= 1)
         #expect(await node.metrics.bytesIn < 512 << 10)
-        // The answers come: everything that was sent is handled, in order.
+        // Once replies flow, everything that was sent is handled in order.
         await node.onLoop { broker, _ in
             broker.isSilent = false
             for token in broker.silenced { broker.directives.append(.published(token, .failure(.noQuorum))) }
@@ -490,7 +490,7 @@ struct DeliveryTests {
         await node.stop()
     }
 
-    @Test("each answer makes room for another request, whatever was asked")
+    @Test("each reply frees a slot for another request, whatever its kind")
     func answersMakeRoom() async throws {
         var closed = GatewayNamespace(prefix: Array("closed:".utf8))
         closed.anonymousPublish = false
@@ -540,7 +540,7 @@ struct DeliveryTests {
         await node.stop()
     }
 
-    @Test("a room that a client left and joined again does not deliver what waited for the first time")
+    @Test("messages queued before a client left a room are not delivered after it rejoins")
     func rejoin() async throws {
         let node = try await TestNode.start {
             $0.writeLimit = 64 << 10

@@ -19,7 +19,7 @@ struct DrainTests {
 
     @Test(
         """
-        a drained node refuses clients with a time to come back, and closes the others with 3001 and \
+        a drained node refuses clients with Retry-After, and closes the others with 3001 and \
         1012
         """
     )
@@ -54,12 +54,12 @@ struct DrainTests {
         let again = try RawClient(port: node.port)
         #expect(again.connect().contains("\"client\""))
         await node.onLoop { _, edge in edge.retire() }
-        #expect(await node.onLoop { _, edge in edge.move(.max) } == 1, "who came between two drains")
+        #expect(await node.onLoop { _, edge in edge.move(.max) } == 1, "a client that connected between two drains")
         #expect(again.frame() == .close(3001))
         await node.stop()
     }
 
-    @Test("a publish that was accepted is answered before its connection closes, and nothing more is taken")
+    @Test("a publish that was accepted is answered before its connection closes, and nothing more is read")
     func answered() async throws {
         let node = try await TestNode.start()
         let client = try RawClient(port: node.port)
@@ -130,7 +130,7 @@ struct DrainTests {
         #expect(await node.onLoop { _, edge in edge.clientsLeft } == 1, "it waits for the reader")
         await node.publish("live:a", #"{"n":100}"#)
         for number in 0..<100 { #expect(client.text()?.hasPrefix(#"{"n":\#(number),"#) == true) }
-        // What came after it was told to go is not promised, and its loss is.
+        // Messages published after the drain began may be dropped, but then the client must be notified.
         var last = client.frame()
         if case .text(let notice) = last {
             #expect(notice.contains("dropped"))
@@ -141,7 +141,7 @@ struct DrainTests {
         await node.stop()
     }
 
-    @Test("who does not read is cut off when the time is over")
+    @Test("a client that does not read is cut off at the deadline")
     func cut() async throws {
         let node = try await TestNode.start(Self.small)
         let client = try await slowReader(node, 100)
@@ -157,7 +157,7 @@ struct DrainTests {
         await node.stop()
     }
 
-    @Test("backends that are connected publish on with Connection: close, and resting connections are closed")
+    @Test("connected backends can still publish and get Connection: close, and idle connections are closed")
     func http() async throws {
         let node = try await TestNode.start()
         let body = #"{"channel":"a","data":1}"#
@@ -189,7 +189,7 @@ struct DrainTests {
         RedirectTargets.Target(name: "n3", address: "10.0.0.3:8000", free: 0),
     ])
 
-    @Test("a crowded node sends new clients to one with room: 307 by HTTP, 3011 to Centrifugo clients")
+    @Test("a busy node redirects new clients to one with capacity: 307 over HTTP, 3011 for Centrifugo clients")
     func redirects() async throws {
         let node = try await TestNode.start {
             $0.maxConnections = 100
@@ -198,7 +198,7 @@ struct DrainTests {
         let first = try RawClient(port: node.port)
         _ = first.connect()
         let unknown = try RawClient(port: node.port)
-        #expect(unknown.connect().contains("\"client\""), "as long as no node with room is known it stays here")
+        #expect(unknown.connect().contains("\"client\""), "no redirect until a node with capacity is known")
         await node.onLoop { _, edge in edge.redirectTargets = Self.targets }
 
         let plain = try RawClient(port: node.port)
@@ -214,13 +214,13 @@ struct DrainTests {
         let centrifugo = try RawClient(port: node.port)
         #expect(centrifugo.upgrade("/connection/websocket") == 101)
         #expect(centrifugo.frame() == .close(3011))
-        #expect(first.ask(#"{"id":2,"ping":{}}"#, id: 2) == #"{"id":2,"ping":{}}"#, "who is here stays")
+        #expect(first.ask(#"{"id":2,"ping":{}}"#, id: 2) == #"{"id":2,"ping":{}}"#, "connected clients stay")
         #expect(await node.metrics.redirects == 3)
         #expect(await node.eventually { broker, edge in broker.openSessions == 2 && edge.metrics.activeSessions == 2 })
         await node.stop()
     }
 
-    @Test("a client that speaks TLS is sent to an address with TLS", .enabled(if: Certificates.canBeMade))
+    @Test("a TLS client is redirected to a TLS URL", .enabled(if: Certificates.canBeMade))
     func encryptedRedirects() async throws {
         let files = try Certificates()
         let context = try TLSContext(serving: [(files.path("server.crt"), files.path("server.key"))])
@@ -247,7 +247,7 @@ struct DrainTests {
         await node.stop()
     }
 
-    @Test("a full node redirects where that is asked for and somebody has room, and refuses otherwise")
+    @Test("a full node redirects if that is enabled and another node has capacity, and refuses otherwise")
     func full() async throws {
         let node = try await TestNode.start {
             $0.maxConnections = 1
@@ -263,13 +263,13 @@ struct DrainTests {
         let moved = try RawClient(port: node.port)
         moved.send("GET /ws HTTP/1.1\r\nHost: x\r\n\r\n")
         #expect(moved.response().status == 307)
-        // Its SDKs follow no redirect; a balancer that reads the status finds them another node.
+        // Centrifugo's SDKs do not follow redirects. A load balancer that sees the status picks another node.
         let centrifugo = try RawClient(port: node.port)
         #expect(centrifugo.upgrade("/connection/websocket") == 503)
         await node.stop()
     }
 
-    @Test("without limits.redirect_above nobody learns an inner address: a full or drained node answers 503")
+    @Test("without limits.redirect_above no internal address is revealed: a full or drained node answers 503")
     func refusesForBalancers() async throws {
         let node = try await TestNode.start { $0.maxConnections = 1 }
         await node.onLoop { _, edge in edge.redirectTargets = Self.targets }
@@ -293,7 +293,7 @@ struct DrainTests {
         await node.stop()
     }
 
-    @Test("targets are chosen by chance and room: nobody without room, nobody overrun, the emptiest most often")
+    @Test("targets are drawn at random by capacity: never a full node, and most often but not always the emptiest")
     func choice() {
         #expect(RedirectTargets().choose(1, 2) == nil)
         #expect(RedirectTargets([.init(name: "full", address: "a", free: 0)]).choose(1, 2) == nil)
@@ -305,7 +305,7 @@ struct DrainTests {
         for _ in 0..<10_000 {
             counts[targets.choose(random.next(), random.next())?.name ?? "nobody", default: 0] += 1
         }
-        // Of two draws the roomier one: 1 - 0.5^2, 0.5^2 - 0.1^2 and 0.1^2.
+        // The node with more capacity wins out of two draws: 1 - 0.5^2, 0.5^2 - 0.1^2 and 0.1^2.
         #expect(counts["full"] == nil && counts["nobody"] == nil)
         #expect((7200...7800).contains(counts["a"] ?? 0), "\(counts)")
         #expect((2100...2700).contains(counts["b"] ?? 0), "\(counts)")

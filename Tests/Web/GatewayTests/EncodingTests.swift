@@ -6,7 +6,7 @@ import Sessions
 import Testing
 import WebSocket
 
-/// Clients of one room that take its messages in different forms.
+/// Subscribers of one room that use different encodings.
 @Suite(.serialized, .ownThread)
 struct EncodingTests {
     private static let protobuf = "Sec-WebSocket-Protocol: centrifuge-protobuf\r\n"
@@ -23,7 +23,7 @@ struct EncodingTests {
         }
     }
 
-    /// Behind the varint that it begins with.
+    /// Strips the varint length prefix.
     private static func withoutLength(_ bytes: some Sequence<UInt8>) -> [UInt8] {
         Array(bytes.drop { $0 >= 0x80 }.dropFirst())
     }
@@ -56,13 +56,13 @@ struct EncodingTests {
         #expect(content.first == 0x22, "a push: \(push)")
         #expect(Self.withoutLength(content.dropFirst()).starts(with: channelAndPublication), "\(push)")
         #expect(String(decoding: push, as: UTF8.self).contains(#"{"n":1}"#))
-        // The other format's frames have no place here.
+        // Frames of the other format are refused.
         client.say(#"{"id":3,"ping":{}}"#)
         #expect(client.frame() == .close(3506))
         await node.stop()
     }
 
-    @Test("a room's messages are compressed once, for those who agreed to it")
+    @Test("a room's messages are compressed once, for the clients that negotiated it")
     func compressed() async throws {
         let node = try await Self.node()
         let plain = try RawClient(port: node.port)
@@ -102,7 +102,7 @@ struct EncodingTests {
         await node.stop()
     }
 
-    @Test("compressed commands are read; one that swells beyond the limit closes with 1009")
+    @Test("compressed commands are read; one that inflates beyond the limit closes with 1009")
     func bomb() async throws {
         let node = try await Self.node()
         let client = try RawClient(port: node.port)
@@ -115,13 +115,13 @@ struct EncodingTests {
         client.send(RawClient.frame(try compressed(#"{"type":"join","room":"\#(room)"}"#), opcode: 0x41))
         #expect(client.text()?.contains(room) == true)
         let bomb = try compressed(String(repeating: " ", count: 10 << 20))
-        #expect(bomb.count < 64 << 10, "passes as what it is on the wire")
+        #expect(bomb.count < 64 << 10, "within the limit while compressed")
         client.send(RawClient.frame(bomb, opcode: 0x41))
         #expect(client.frame() == .close(1009))
         await node.stop()
     }
 
-    @Test("compression is off where no namespace wants it")
+    @Test("compression is off unless a namespace enables it")
     func off() async throws {
         let node = try await TestNode.start()
         let client = try RawClient(port: node.port)

@@ -15,7 +15,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         var live: [UInt32] = []
         /// Sessions that were paused, and the next offset that they need.
         var paused: [(SessionID, UInt64)] = []
-        /// Retention has taken everything below.
+        /// Retention has removed everything below this offset.
         var first: UInt64 = 1
     }
 
@@ -27,7 +27,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     /// Publishes are not answered.
     var isSilent = false
     var silenced: [RequestToken] = []
-    /// Rooms without an owner: who subscribes waits until `find`.
+    /// Rooms without an owner: subscribes wait until `find`.
     var ownerless: Set<String> = []
     private var waiting: [(token: RequestToken, room: RoomName, options: SubscribeOptions)] = []
     var nextError: RequestError?
@@ -259,7 +259,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     func unfollowRoster(_ serial: UInt64) { rosters[serial] = nil }
     func report(_ visit: VisitChange, in room: RoomName) { visits.append(visit) }
 
-    /// The terms are noted, and always hold.
+    /// The conditions are recorded, and always count as met.
     func change(_ token: RequestToken, _ command: PublishCommand) {
         terms.append(command.terms ?? TableTerms())
         let position = append(command.room, command.body)

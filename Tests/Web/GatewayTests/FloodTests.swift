@@ -24,7 +24,7 @@ struct FloodTests {
     }
 
     @Test(
-        "who floods the node without reading takes only his own share, and others are answered",
+        "a client that floods the node without reading is bounded, and others are still served",
         arguments: Flood.allCases
     )
     func floods(_ flood: Flood) async throws {

@@ -6,7 +6,7 @@ import Rooms
 import Sessions
 import Testing
 
-/// HTTP as other people's clients, browsers and balancers speak it.
+/// HTTP compatibility with third-party clients, browsers and load balancers.
 @Suite(.serialized, .ownThread)
 struct HTTPTests {
     private static let message = #"{"channel":"a","data":1}"#
@@ -21,7 +21,7 @@ struct HTTPTests {
         return client.response()
     }
 
-    @Test("a publish may come in chunks, in whatever pieces, with others behind it on the connection")
+    @Test("a chunked publish may arrive in any pieces, with further requests pipelined after it")
     func chunkedBodies() async throws {
         let node = try await TestNode.start { $0.httpBody = 200 }
         let head = "POST /api/publish HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n"
@@ -44,7 +44,7 @@ struct HTTPTests {
         await node.stop()
     }
 
-    @Test("HEAD gets the head alone, a whole URL is a path, and a line break between two requests is nothing")
+    @Test("HEAD gets no body, an absolute URL works as a path, and a line break between requests is ignored")
     func requestForms() async throws {
         let node = try await TestNode.start()
         for path in ["/ws", "/nowhere", "/api/publish"] {
@@ -90,7 +90,7 @@ struct HTTPTests {
         await node.stop()
     }
 
-    @Test("a connection that never says a word is closed without an answer, which its client would take for another")
+    @Test("a silent connection is closed without a response, which its client would match to its first request")
     func silence() async throws {
         let node = try await TestNode.start { $0.handshakeTimeout = .milliseconds(100) }
         let client = try RawClient(port: node.port)
@@ -99,9 +99,9 @@ struct HTTPTests {
         await node.stop()
     }
 
-    // MARK: Pages
+    // MARK: Origins and CORS
 
-    @Test("auth.origins are patterns, and hold for pages that publish as for those that connect")
+    @Test("auth.origins are patterns, and apply to publishing as well as connecting")
     func origins() async throws {
         let node = try await TestNode.start {
             $0.origins = OriginPatterns(["https://*.Example.com", "http://localhost:300?", "null", "http://[::1]:80"])
@@ -125,7 +125,7 @@ struct HTTPTests {
         await node.stop()
     }
 
-    @Test("a browser that asks before it sends JSON is told that it may, unless its page may not")
+    @Test("a CORS preflight succeeds unless the origin is not allowed")
     func preflight() async throws {
         let node = try await TestNode.start { $0.origins = OriginPatterns(["https://a.org"]) }
         let question =
@@ -142,15 +142,15 @@ struct HTTPTests {
         client.send(post("Origin: https://a.org\r\n"))
         #expect(client.response().status == 200, "on the same connection")
         #expect(try ask(node, question + "https://b.org\r\n\r\n").status == 403)
-        #expect(try ask(node, "OPTIONS / HTTP/1.0\r\n\r\n").status == 204, "a balancer's look")
+        #expect(try ask(node, "OPTIONS / HTTP/1.0\r\n\r\n").status == 204, "a load balancer's health check")
         #expect(try ask(node, "OPTIONS * HTTP/1.1\r\nHost: x\r\n\r\n").head.contains("Allow: "))
         #expect(try ask(node, "OPTIONS /x HTTP/1.1\r\nHost: x\r\n\r\n").status == 404)
         await node.stop()
     }
 
-    // MARK: Programs that were written for Centrifugo
+    // MARK: Backends written for Centrifugo
 
-    @Test("errors are statuses, and come as Centrifugo's to those who expect them there")
+    @Test("errors use HTTP statuses, or Centrifugo's format for callers that expect it")
     func errorModes() async throws {
         let wrong = #"{"chanel":"a","data":1}"#
         let transport = "X-Centrifugo-Error-Mode: transport\r\n"
@@ -167,13 +167,13 @@ struct HTTPTests {
                 #expect(answer.status == status, "\(headers)")
                 #expect(answer.body.hasPrefix(#"{"error":{"code":107,"message":"unknown field"#), "\(answer.body)")
                 #expect(try ask(node, post(headers)).body.hasPrefix(#"{"result":{"offset":"#))
-                #expect(try ask(node, post(headers, "{")).status == 400, "no JSON is a status in any case")
+                #expect(try ask(node, post(headers, "{")).status == 400, "invalid JSON always gets an HTTP status")
             }
             for headers in ["Authorization: apikey k2\r\n", "Authorization: Bearer k1\r\n", "X-API-Key: k2\r\n", ""] {
                 let answer = try ask(node, post(headers))
                 #expect(answer.status == 401 && answer.head.contains("WWW-Authenticate: apikey"), "\(headers)")
             }
-            #expect(await node.metrics.refusedByStatus[400] == 8, "counted by what they are")
+            #expect(await node.metrics.refusedByStatus[400] == 8, "counted by their real status")
             await node.stop()
         }
     }
@@ -190,7 +190,7 @@ struct HTTPTests {
         await node.stop()
     }
 
-    @Test("a compressed body is refused as that, not as bad JSON")
+    @Test("a compressed body is refused as unsupported, not as bad JSON")
     func encodedBodies() async throws {
         let node = try await TestNode.start()
         let answer = try ask(node, post("Content-Encoding: gzip\r\n"))

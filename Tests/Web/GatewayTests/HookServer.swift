@@ -3,7 +3,7 @@ import Glibc
 import Locks
 import Testing
 
-/// A backend on loopback that keeps the requests that it gets, and answers each by its text.
+/// A backend on loopback that records its requests and computes each response from the request's text.
 final class HookServer: Sendable {
     let port: Int
     private let listener: Int32

@@ -98,13 +98,13 @@ struct MapTests {
         #expect(value("key", in: bob.text() ?? "") == id)
         ann.send(RawClient.frame([], opcode: 8))
         #expect(bob.text()?.contains(#""key":\#(id),"removed":true"#) == true)
-        // Bob has set no key, so he leaves without a word to the log.
+        // Bob has set no key, so nothing is written to the log when he leaves.
         _ = bob.ask(#"{"id":4,"unsubscribe":{"channel":"c:1"}}"#, id: 4)
         #expect(await node.onLoop { broker, _ in broker.terms.count } == 2)
         await node.stop()
     }
 
-    @Test("members are a table by connection or by user, with what they say of themselves", arguments: [2, 3])
+    @Test("members are a table by connection or by user, with their presence data", arguments: [2, 3])
     func members(type: Int) async throws {
         let node = try await start()
         let (watcher, ann, tab) = (try connect(node), try connect(node, "?user=ann"), try connect(node, "?user=ann"))
@@ -124,7 +124,7 @@ struct MapTests {
         await node.stop()
     }
 
-    @Test("a client that subscribes to a room which the server has given it does not leave the room")
+    @Test("a client that takes over a server-side subscription does not leave the room")
     func takeover() async throws {
         let node = try await start(givenRoom: "hall")
         let ann = try connect(node)
@@ -182,7 +182,7 @@ struct MapTests {
         #expect(pages.result(page, of: .keys, as: format) != first)
     }
 
-    @Test("a connection reports that it has come, its rooms, and why it has gone")
+    @Test("lifecycle events report a connect, its rooms, and the reason for the disconnect")
     func visits() async throws {
         let node = try await start()
         let ann = try connect(node, "?user=a%22n")

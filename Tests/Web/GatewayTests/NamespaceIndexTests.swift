@@ -6,7 +6,7 @@ import Testing
 @testable import Sessions
 
 struct NamespaceIndexTests {
-    @Test("the longest prefix governs a room, also when shorter and longer ones of other letters stand between")
+    @Test("the longest matching prefix wins, even among unrelated shorter and longer ones")
     func longestPrefix() {
         let prefixes = ["a", "a:b", "a:b:c", "b:very:long:prefix", "x:", "é", "", "gov:alerts:critical", "gov"]
         let namespaces = prefixes.map { text in
@@ -31,7 +31,7 @@ struct NamespaceIndexTests {
         #expect(NamespaceIndex([])[0].access == AccessRules() && NamespaceIndex([])[0].rate == nil)
     }
 
-    @Test("a rate gives back its tokens in time and never more than the burst")
+    @Test("a rate limit refills over time, and never beyond the burst")
     func rate() {
         let rate = RateLimit(perSecond: 10, burst: 3)
         var fullAt: UInt64 = 0

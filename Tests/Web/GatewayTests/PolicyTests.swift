@@ -8,8 +8,8 @@ import Rooms
 import Sessions
 import Testing
 
-/// What `[[namespace]]`, `[limits]` and `[gateway]` change at the client edge: each test fails when its key has no
-/// consumer.
+/// The effects of `[[namespace]]`, `[limits]` and `[gateway]` on the client edge. Each test fails if its setting is
+/// ignored.
 @Suite(.serialized, .ownThread)
 struct PolicyTests {
     private func namespace(_ prefix: String, _ change: (inout GatewayNamespace) -> Void) -> GatewayNamespace {
@@ -32,7 +32,7 @@ struct PolicyTests {
 
     // MARK: Rates
 
-    @Test("publish_rate and publish_burst bound one connection in one namespace, and 0 bounds nothing")
+    @Test("publish_rate and publish_burst bound one connection in one namespace, and 0 is unlimited")
     func publishRate() async throws {
         let limited = namespace("slow:") {
             $0.publishRate = 1
@@ -90,7 +90,7 @@ struct PolicyTests {
         }
     }
 
-    @Test("who uses an audited room is noted, and who may not; other rooms are left alone")
+    @Test("access and denials are recorded for audited rooms only")
     func audit() async throws {
         let uses = Uses()
         let audited = namespace("kept:") {
@@ -130,11 +130,11 @@ struct PolicyTests {
         #expect(client.ask(#"{"id":2,"subscribe":{"channel":"closed:a"}}"#, id: 2).contains(#"{"code":103,"#))
         #expect(client.ask(#"{"id":3,"history":{"channel":"closed:a"}}"#, id: 3).contains(#"{"code":103,"#))
         #expect(client.ask(#"{"id":4,"subscribe":{"channel":"closed"}}"#, id: 4).contains("\"epoch\""))
-        #expect(publish(client, "closed:a", id: 5).contains("\"offset\":1"), "publishing is another right")
+        #expect(publish(client, "closed:a", id: 5).contains("\"offset\":1"), "publishing is a separate permission")
         let second = try RawClient(port: node.port)
         #expect(second.upgrade("/connection/websocket") == 101)
         second.say(#"{"id":1,"connect":{"subs":{"closed:a":{}}}}"#)
-        #expect(second.text()?.contains("closed:a") == false, "what the client names are positions, not wishes")
+        #expect(second.text()?.contains("closed:a") == false, "naming a position does not subscribe the client")
         let plain = try RawClient(port: node.port)
         #expect(plain.upgrade("/ws?room=closed:a") == 101)
         #expect(plain.text()?.contains("\"code\":103") == true)
@@ -149,7 +149,7 @@ struct PolicyTests {
         await node.stop()
     }
 
-    @Test("anonymous_publish keeps clients without a token from publishing, and a backend with the key may")
+    @Test("anonymous_publish keeps clients without a token from publishing, but not a backend with the key")
     func anonymousPublish() async throws {
         let closed = namespace("closed:") { $0.anonymousPublish = false }
         let node = try await TestNode.start { $0.namespaces = [closed] }
@@ -178,7 +178,7 @@ struct PolicyTests {
         await keyed.stop()
     }
 
-    @Test("subscribe_roles and publish_roles let in whom they name; a client without a token is \"anonymous\"")
+    @Test("subscribe_roles and publish_roles admit the listed roles; a client without a token is \"anonymous\"")
     func roles() async throws {
         let readers = namespace("r:") { $0.subscribeRoles = ["operator"] }
         let writers = namespace("w:") { $0.publishRoles = ["operator"] }
@@ -254,7 +254,7 @@ struct PolicyTests {
         var last = RawClient.Frame.end
         while case let frame = silent.frame(), frame != .end { last = frame }
         #expect(last == .close(3012))
-        // Neither who never was there nor who left is asked so often.
+        // Clients that never joined the room, or have left it, are not pinged this often.
         calm.say(#"{"id":4,"ping":{}}"#)
         #expect(calm.text() == #"{"id":4,"ping":{}}"#)
         #expect(left.ask(#"{"id":4,"ping":{}}"#, id: 4) == #"{"id":4,"ping":{}}"#)
@@ -280,9 +280,9 @@ struct PolicyTests {
         await node.stop()
     }
 
-    // MARK: Times
+    // MARK: Timeouts
 
-    @Test("limits.idle_timeout ends an HTTP connection between requests and a silent WebSocket")
+    @Test("limits.idle_timeout closes an HTTP connection between requests and a silent WebSocket")
     func idle() async throws {
         let node = try await TestNode.start { $0.idleTimeout = .milliseconds(300) }
         let http = try RawClient(port: node.port)
@@ -314,7 +314,7 @@ struct PolicyTests {
         await brief.stop()
     }
 
-    @Test("gateway.broadcast_room names the room of everyone, or none")
+    @Test("gateway.broadcast_room names the room that every client joins, or none")
     func broadcastRoom() async throws {
         let node = try await TestNode.start { $0.broadcastRoom = "lobby" }
         let client = try RawClient(port: node.port)

@@ -72,7 +72,7 @@ struct PresenceTests {
         numbers.map { PresenceMember(client: Array("\($0)".utf8)[...], user: [], since: 0) }
     }
 
-    @Test("presence lists each subscriber with what its tokens say of it, and presence_stats counts them")
+    @Test("presence lists each subscriber with the info from its tokens, and presence_stats counts them")
     func lists() async throws {
         let node = try await start()
         let (ann, id) = try connect(node, "ann")
@@ -84,7 +84,7 @@ struct PresenceTests {
         await node.stop()
     }
 
-    @Test("whoever may read a room may ask who is in it, and so may a token with the right prs; nobody else")
+    @Test("querying presence requires permission to read the room, or the capability prs")
     func rights() async throws {
         let node = try await start()
         let (bob, _) = try connect(node, "bob")
@@ -119,7 +119,7 @@ struct PresenceTests {
         await node.stop()
     }
 
-    @Test("rooms whose namespace has no presence have no members, and say what they lack")
+    @Test("rooms whose namespace has no presence have no members, and the error names the setting")
     func off() async throws {
         let node = try await start()
         let (client, _) = try connect(node)
@@ -151,7 +151,7 @@ struct PresenceTests {
         await node.stop()
     }
 
-    @Test("force_push_join_leave reaches rooms that the server gives, after the connect reply; /ws clients are members")
+    @Test("force_push_join_leave reaches server-side rooms, after the connect reply; /ws clients are members")
     func forced() async throws {
         let node = try await start()
         let (bob, id) = try connect(node, "bob")
@@ -256,7 +256,7 @@ struct PresenceTests {
         await node.stop()
     }
 
-    @Test("joins that a client has not got when it leaves the room do not follow it")
+    @Test("unsent joins are discarded when a client leaves the room")
     func burstOfFormerSubscription() async throws {
         let node = try await start { ($0.writeLimit, $0.socketSendBuffer) = (64 << 10, 16 << 10) }
         let (client, _) = try connect(node, receiveBuffer: 16 << 10)
@@ -271,7 +271,7 @@ struct PresenceTests {
         await node.stop()
     }
 
-    @Test("what is kept for connections that do not read is bounded; those that needed it cannot go on")
+    @Test("the backlog of presence pushes is bounded, and connections that fall behind it cannot continue")
     func boundedPushes() {
         var pushes = PresencePushes()
         let (early, late, busy) = (

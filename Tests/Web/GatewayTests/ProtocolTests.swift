@@ -137,7 +137,7 @@ struct ProtocolTests {
         await node.stop()
     }
 
-    @Test("bad input ends the connection with its code")
+    @Test("bad input closes the connection with its code")
     func closeCodes() async throws {
         let node = try await TestNode.start { $0.maxSize = 1024 }
         let cases: [([UInt8], Int)] = [
@@ -178,7 +178,7 @@ struct ProtocolTests {
         await node.stop()
     }
 
-    @Test("what one plain client says comes to the other with type, content and user, and nothing else")
+    @Test("a plain client's message reaches another with only type, content and user")
     func plainBroadcast() async throws {
         let node = try await TestNode.start()
         let a = try RawClient(port: node.port)
@@ -302,7 +302,7 @@ struct ProtocolTests {
         await node.stop()
     }
 
-    @Test("a stopping node sends its clients away with 3001 and 1012")
+    @Test("a stopping node disconnects its clients with 3001 and 1012")
     func stopping() async throws {
         let node = try await TestNode.start()
         let a = try RawClient(port: node.port)
@@ -315,7 +315,7 @@ struct ProtocolTests {
         #expect(b.frame() == .close(1012))
     }
 
-    @Test("garbage on a live connection harms nobody else")
+    @Test("garbage on a live connection does not affect others")
     func fuzz() async throws {
         let node = try await TestNode.start()
         let witness = try RawClient(port: node.port)

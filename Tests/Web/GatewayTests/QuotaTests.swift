@@ -14,7 +14,7 @@ struct QuotaTests {
         }
     }
 
-    @Test("an address has as many WebSockets as it may, and another one when one of them ends")
+    @Test("WebSockets are limited per address, and closing one frees its permit")
     func addresses() async throws {
         let node = try await start(perAddress: 2)
         func upgrade(_ forwarded: String) throws -> (client: RawClient, status: Int) {
@@ -23,7 +23,7 @@ struct QuotaTests {
             return (client, client.upgrade("/ws?room=news", headers: header))
         }
         var open: [RawClient] = []
-        // What the client itself writes, in front of the address that a proxy has seen, counts for nothing.
+        // Addresses that the client forges ahead of the one that the proxy saw are ignored.
         for forwarded in [
             "192.0.2.1", "192.0.2.9, 192.0.2.1, 10.0.0.1", "2001:db8::1", "[2001:db8::2]:443", "192.0.2.2:8080",
         ] {
@@ -34,7 +34,7 @@ struct QuotaTests {
         for forwarded in ["192.0.2.1", "192.0.2.3, ::ffff:192.0.2.1", "2001:db8::ffff:3"] {
             #expect(try upgrade(forwarded).status == 429, "\(forwarded)")
         }
-        // Programs on the machines of proxies are not counted.
+        // Connections from the proxies' own hosts are not counted.
         for _ in 0..<4 { open.append(try upgrade("").client) }
         #expect(try upgrade("").status == 101)
 
@@ -44,7 +44,7 @@ struct QuotaTests {
         await node.stop()
     }
 
-    @Test("a request that is refused for its user keeps no place of its address")
+    @Test("a request that is refused by the user limit releases the permit of its address")
     func refusedRequests() async throws {
         let node = try await start(perAddress: 1, perUser: 1)
         func upgrade(_ client: RawClient, _ user: String, from address: String) -> Int {
@@ -59,7 +59,7 @@ struct QuotaTests {
         await node.stop()
     }
 
-    @Test("a user has as many WebSockets as it may, whether its token comes early or late")
+    @Test("WebSockets are limited per user, whether the token comes with the upgrade or later")
     func users() async throws {
         var tokens = NamedTokens()
         tokens.add("ann", user: "ann")
@@ -79,12 +79,12 @@ struct QuotaTests {
         #expect(try connect("ann").answer == .close(3013))
         let bob = try connect("bob")
         if case .text = bob.answer {} else { Issue.record("bob is refused") }
-        // Nobody is kept out by those whom the node does not know.
+        // Unauthenticated clients cannot use up a user's quota.
         for _ in 0..<2 { #expect(try RawClient(port: node.port).upgrade("/ws?user=cleo") == 101) }
         await node.stop()
     }
 
-    @Test("a client that shows later who it is counts for that user, and no longer as anonymous")
+    @Test("a client that authenticates later counts for that user, and no longer as anonymous")
     func lateTokens() async throws {
         var tokens = NamedTokens()
         tokens.add("nobody")
@@ -108,7 +108,7 @@ struct QuotaTests {
         await node.stop()
     }
 
-    @Test("a role has as many WebSockets as it may, and its users have limits of their own")
+    @Test("WebSockets are limited per role, and a role can override the limits per user")
     func roles() async throws {
         var tokens = NamedTokens()
         tokens.add("ann", user: "ann", roles: ["editor"])
@@ -137,7 +137,7 @@ struct QuotaTests {
         await node.stop()
     }
 
-    @Test("clients that come back together are let in at the node's pace, and the others are told when to try again")
+    @Test("a reconnect storm is rate-limited, and refused clients are told when to retry")
     func upgrades() async throws {
         let node = try await TestNode.start { $0.upgradeRate = RateLimit(perSecond: 1, burst: 3) }
         var (clients, statuses): ([RawClient], [Int]) = ([], [])

@@ -13,7 +13,7 @@ struct RedeliveryTests {
     private static let rules = RedeliveryRules(timeout: .seconds(10), attempts: 3, deadLetterRoom: Array("dead".utf8))
     private func at(_ seconds: UInt64) -> Instant { Instant.zero + .seconds(seconds) }
 
-    @Test("only the first open message has a deadline, which later messages do not move and each attempt doubles")
+    @Test("only the first unacknowledged message has a timeout, which doubles per attempt and ignores later messages")
     func deadlines() {
         var redelivery = Redelivery(RedeliveryTests.rules, after: 4)
         redelivery.hand(upTo: 5, at: at(0))
@@ -61,7 +61,7 @@ struct RedeliveryTests {
         }
     }
 
-    @Test("a silent consumer gets a message again, and goes on only when its dead letter is stored")
+    @Test("a silent consumer gets a message again, and advances only when its dead letter is stored")
     func silence() async throws {
         let (node, client) = try await start()
         await node.onLoop { broker, _ in broker.nextError = .noQuorum }
@@ -79,7 +79,7 @@ struct RedeliveryTests {
         await node.stop()
     }
 
-    @Test("a consumer of the dead-letter room gets its message again and again, and causes no further letters")
+    @Test("a consumer of the dead-letter room is retried indefinitely, and causes no further dead letters")
     func noCircle() async throws {
         let (node, client) = try await start(room: "dead", attempts: 1)
         #expect(client.text()?.contains(#""attempt":2"#) == true && client.text()?.contains(#""attempt":3"#) == true)
@@ -87,7 +87,7 @@ struct RedeliveryTests {
         await node.stop()
     }
 
-    @Test("messages that have expired are given up together, without a wait and without letters")
+    @Test("expired messages are skipped together, immediately and without dead letters")
     func expired() async throws {
         let node = try await TestNode.start { configuration in
             var namespace = GatewayNamespace()
@@ -106,7 +106,7 @@ struct RedeliveryTests {
         await node.stop()
     }
 
-    @Test("a nack needs a message that is open")
+    @Test("a nack must name an unacknowledged message")
     func positions() async throws {
         let (node, client) = try await start(attempts: 100)
         func nack(_ id: Int, _ offset: Int, in room: String = "jobs") -> String {

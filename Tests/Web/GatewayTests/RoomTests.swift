@@ -6,9 +6,9 @@ import Rooms
 import Sessions
 import Testing
 
-/// How Centrifugo sessions come into rooms, in the ways of the SDKs: centrifuge-js sends the connect command and all
-/// its subscribes in one frame, gives up a connection whose subscribe takes 5 s, and ends a subscription for good when
-/// an error is not temporary.
+/// How Centrifugo sessions join rooms, given how the SDKs behave: centrifuge-js sends the connect command and all its
+/// subscribes in one frame, drops a connection whose subscribe takes 5 s, and abandons a subscription after a permanent
+/// error.
 @Suite(.serialized, .ownThread)
 struct RoomTests {
     private func open(_ node: TestNode, _ query: String = "") throws -> RawClient {
@@ -23,7 +23,7 @@ struct RoomTests {
 
     // MARK: One frame
 
-    /// The numbers of so many replies, and what they say.
+    /// Reads `count` replies, and returns their ids and contents.
     private func replies(_ client: RawClient, _ count: Int) -> [(id: Int, text: String)] {
         var replies: [(id: Int, text: String)] = []
         while replies.count < count, let text = client.text() {
@@ -33,7 +33,7 @@ struct RoomTests {
         return replies
     }
 
-    @Test("connect and as many subscribes as a connection may have come in one frame")
+    @Test("connect and the maximum number of subscribes work in one frame")
     func oneFrame() async throws {
         let node = try await TestNode.start { $0.roomsPerConnection = 400 }
         let client = try open(node, "?user=ann")
@@ -47,7 +47,7 @@ struct RoomTests {
         await node.stop()
     }
 
-    @Test("the connect reply is the first, whatever came with the command or behind it")
+    @Test("the connect reply comes first, whatever was sent with the command or after it")
     func order() async throws {
         let node = try await TestNode.start { $0.broadcastRoom = "late" }
         await node.onLoop { broker, _ in _ = broker.ownerless.insert("late") }
@@ -76,14 +76,14 @@ struct RoomTests {
         client.say(#"{"id":1,"connect":{}}"#)
         let reply = client.text() ?? ""
         #expect(reply.contains(##""subs":{"ws_broadcast":{},"#ann":{}}"##), "\(reply)")
-        #expect(ContinuousClock.now - start < .seconds(3), "SDKs wait for 5 s, for the subscribes behind it, too")
+        #expect(ContinuousClock.now - start < .seconds(3), "SDKs wait for 5 s, including the subscribes that follow")
         #expect(client.ask(subscribe(2, "a"), id: 2).contains("\"epoch\""))
         await node.onLoop { broker, _ in broker.find("#ann") }
         let push = client.text() ?? ""
         #expect(push.hasPrefix(##"{"push":{"channel":"#ann","subscribe":{"recoverable":true,"epoch":""##), "\(push)")
         await node.publish("#ann", "7")
         #expect(client.text()?.contains(#""pub":{"data":7"#) == true)
-        #expect(plain.text()?.contains(#""joined""#) == true, "the room in the address is one that it has anyway")
+        #expect(plain.text()?.contains(#""joined""#) == true, "the room in the URL is also a server-side room")
         #expect(plain.text() == "7")
         await node.stop()
     }
@@ -113,7 +113,7 @@ struct RoomTests {
         }
     }
 
-    @Test("leaving a room before it has an owner answers the subscribe, as temporary, and the next one counts")
+    @Test("leaving a room that has no owner yet fails the subscribe with a temporary error, and a retry works")
     func leftBeforeBegin() async throws {
         let node = try await TestNode.start { $0.maxQueue = 4 }
         await node.onLoop { broker, _ in broker.ownerless = ["a"] }
@@ -134,7 +134,7 @@ struct RoomTests {
         await node.stop()
     }
 
-    @Test("a client of /ws that leaves a room before it has an owner is told what became of its joining")
+    @Test("a client of /ws that leaves a room before it has an owner gets a reply to its join")
     func plainLeftBeforeBegin() async throws {
         let node = try await TestNode.start()
         await node.onLoop { broker, _ in broker.ownerless = ["a"] }
@@ -148,7 +148,7 @@ struct RoomTests {
         await node.stop()
     }
 
-    @Test("a client of /ws is in as many rooms as it may, and leaves one to be in another")
+    @Test("a /ws client at its room limit must leave one room to join another")
     func plainBound() async throws {
         let node = try await TestNode.start { $0.roomsPerConnection = 2 }
         let client = try RawClient(port: node.port)
@@ -165,9 +165,9 @@ struct RoomTests {
         await node.stop()
     }
 
-    // MARK: Rooms that end
+    // MARK: Deleted rooms
 
-    @Test("a room that could not be joined can be asked for again")
+    @Test("a failed join can be retried")
     func secondAttempt() async throws {
         let node = try await TestNode.start()
         let client = try RawClient(port: node.port)
@@ -198,7 +198,7 @@ struct RoomTests {
         }
     }
 
-    @Test("when a subscription cannot be continued its client subscribes again, and who cannot do that is helped")
+    @Test("a subscription that cannot continue is renewed by the client, or else by the server")
     func endedSubscriptions() async throws {
         let node = try await TestNode.start { $0.broadcastRoom = "" }
         let client = try RawClient(port: node.port)
@@ -214,7 +214,7 @@ struct RoomTests {
         #expect(client.text()?.contains("\"data\":1") == true)
         #expect(plain.text() == "1", "/ws has no positions: the server has joined again for it, without a word")
 
-        // What the server gave it a client does not renew: it connects again.
+        // A client does not renew a server-side subscription, so it has to reconnect.
         let given = try RawClient(port: node.port)
         #expect(given.connect("?user=ann").contains("\"#ann\":{"))
         await end(node, "#ann")
@@ -222,7 +222,7 @@ struct RoomTests {
         await node.stop()
     }
 
-    @Test("a room that gets the number of one that nobody is in any more keeps its own name", arguments: ["", "live:"])
+    @Test("a room that reuses the id of an abandoned one keeps its own name", arguments: ["", "live:"])
     func roomNumber(prefix: String) async throws {
         let node = try await TestNode.start { $0.broadcastRoom = "" }
         let client = try RawClient(port: node.port)
@@ -238,9 +238,9 @@ struct RoomTests {
         await node.stop()
     }
 
-    // MARK: Offers of the SDKs
+    // MARK: Optional features that SDKs offer
 
-    @Test("join_leave, delta, channel compaction and flags to come are offers: the room is joined without them")
+    @Test("join_leave, delta, channel compaction and unknown flags are optional: the room is joined without them")
     func offers() async throws {
         let node = try await TestNode.start()
         let client = try RawClient(port: node.port)
@@ -253,7 +253,7 @@ struct RoomTests {
         await node.stop()
     }
 
-    @Test("flag 2: a position that cannot be continued is an error, not a new beginning")
+    @Test("flag 2: a position that cannot be continued is an error, not a fresh start")
     func rejectUnrecovered() async throws {
         let node = try await TestNode.start()
         for n in 1...5 { await node.publish("a", "\(n)") }
@@ -269,7 +269,7 @@ struct RoomTests {
 
     // MARK: Recovery
 
-    @Test("messages behind a hole follow the reply: SDKs pass over those in a result that is not recovered")
+    @Test("messages after a gap follow the reply, because SDKs skip those in a result that is not recovered")
     func behindHole() async throws {
         let node = try await TestNode.start { $0.broadcastRoom = "" }
         for n in 1...5 { await node.publish("#ann", "\(n)") }
@@ -292,7 +292,7 @@ struct RoomTests {
         await node.stop()
     }
 
-    @Test("who asks for a room from its first message on has recovered all of it")
+    @Test("a subscription from a room's first message counts as recovered")
     func fromFirst() async throws {
         let node = try await TestNode.start()
         for n in 1...3 { await node.publish("a", "\(n)") }
@@ -303,7 +303,7 @@ struct RoomTests {
         await node.stop()
     }
 
-    @Test("a client that has missed much in many rooms gets all of it, and is not taken for a slow reader")
+    @Test("a client that is far behind in many rooms catches up without being treated as a slow reader")
     func muchMissed() async throws {
         let node = try await TestNode.start {
             $0.writeLimit = 64 << 10
@@ -328,9 +328,9 @@ struct RoomTests {
         await node.stop()
     }
 
-    // MARK: Rooms that the server gives
+    // MARK: Server-side subscriptions
 
-    @Test("positions of rooms that the client is not given any more are left out of the connect reply")
+    @Test("positions of rooms that are no longer server-side are left out of the connect reply")
     func formerRooms() async throws {
         var closed = GatewayNamespace(prefix: Array("closed:".utf8))
         closed.anonymousSubscribe = false
@@ -346,7 +346,7 @@ struct RoomTests {
         await node.stop()
     }
 
-    @Test("a client subscribes by itself to a room that it was given: from there each message comes once")
+    @Test("a client that takes over a server-side subscription gets each message once")
     func ownSubscription() async throws {
         let node = try await TestNode.start { $0.broadcastRoom = "" }
         let client = try RawClient(port: node.port)
@@ -356,23 +356,23 @@ struct RoomTests {
         #expect(client.ask(subscribe(2, "#ann"), id: 2).contains(#""offset":1"#))
         await node.publish("#ann", "2")
         #expect(client.text()?.contains("\"data\":2") == true)
-        #expect(client.ask(subscribe(3, "#ann"), id: 3).contains(#""code":105"#), "twice by itself is once too often")
+        #expect(client.ask(subscribe(3, "#ann"), id: 3).contains(#""code":105"#), "a second subscribe is refused")
         await node.publish("#ann", "3")
         #expect(client.text()?.contains("\"data\":3") == true)
 
-        // As centrifuge-js comes back: the position of when the room was given to it, and its own.
+        // centrifuge-js reconnects with two positions: that of the server-side subscription, and that of its own.
         let again = try open(node, "?user=ann")
         again.say(
             ##"{"id":1,"connect":{"subs":{"#ann":{"recover":true,"epoch":"abc0"}}}}"## + "\n"
                 + subscribe(2, "#ann", #","recover":true,"offset":2,"epoch":"abc0""#)
         )
-        #expect(again.text()?.contains("subs") == false, "what it subscribes to itself it is not given besides")
+        #expect(again.text()?.contains("subs") == false, "no server-side subscription duplicates its own")
         let reply = again.text() ?? ""
         #expect(reply.contains(#""publications":[{"data":3,"#) && !reply.contains("\"data\":2"), "\(reply)")
         await node.stop()
     }
 
-    @Test("what waited of a room when the client subscribes by itself is sent after the reply, not lost with it")
+    @Test("messages that are queued when a client takes over a subscription follow the reply")
     func ownSubscriptionOfSlowReader() async throws {
         let node = try await TestNode.start {
             $0.broadcastRoom = ""
@@ -387,7 +387,8 @@ struct RoomTests {
         var offsets: [Int] = []
         while offsets.last != 300, let text = client.text() {
             let found = text.ranges(of: "\"offset\":").map { Int(text[$0.upperBound...].prefix { $0.isNumber }) ?? 0 }
-            // The first one in the reply is its own position, which must not be ahead of what has come.
+            // The first offset in the reply is the subscription's position, which must not be ahead of what has
+            // arrived.
             let newest = found.count > 1 ? found.last ?? 0 : offsets.last ?? 0
             if text.hasPrefix("{\"id\":2,") { #expect(found[0] <= newest) }
             offsets += text.hasPrefix("{\"push\"") ? found : Array(found.dropFirst())

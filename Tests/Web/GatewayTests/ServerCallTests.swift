@@ -30,7 +30,7 @@ struct ServerCallTests {
 
     private static let denied = #"{"error":{"code":103,"message":"permission denied"}}"#
 
-    @Test("a broadcast answers for each room by itself, in order")
+    @Test("a broadcast returns a separate result for each room, in order")
     func broadcast() async throws {
         let node = try await start()
         let client = try RawClient(port: node.port)
@@ -70,7 +70,7 @@ struct ServerCallTests {
         await node.stop()
     }
 
-    @Test("history has pages and rights as for clients")
+    @Test("history has the same paging and permissions as for clients")
     func history() async throws {
         let node = try await start()
         let client = try RawClient(port: node.port)
@@ -89,7 +89,7 @@ struct ServerCallTests {
         await node.stop()
     }
 
-    @Test("a batch goes on after a command that fails, and does nothing if one is malformed")
+    @Test("a batch continues after a command that fails, and does nothing if one is malformed")
     func batch() async throws {
         let node = try await start()
         let client = try RawClient(port: node.port)

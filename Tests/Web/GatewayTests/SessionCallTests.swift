@@ -10,7 +10,7 @@ import Sessions
 import Testing
 import WebSocket
 
-/// Asks the one edge that there is.
+/// Forwards calls to the test's only edge.
 private final class OwnEdge: SessionFinder {
     private unowned let shard: GatewayShard
     init(_ shard: GatewayShard) { self.shard = shard }
@@ -21,7 +21,7 @@ private final class OwnEdge: SessionFinder {
     }
 }
 
-/// What backends do with connections and with messages for later, and what clients ask of backends.
+/// Server API calls about connections and scheduled messages, and RPCs from clients to backends.
 @Suite(.serialized, .ownThread)
 struct SessionCallTests {
     private func start(key: String = "k") async throws -> TestNode {
@@ -52,7 +52,7 @@ struct SessionCallTests {
 
     private func counted(_ count: Int) -> String { #"{"result":{"num_clients":\#(count)}}"# }
 
-    @Test("a backend puts a user's connections into a room that they could not enter, and takes them out again")
+    @Test("a backend subscribes a user's connections to a room that they cannot join, and unsubscribes them")
     func subscribe() async throws {
         let node = try await start()
         let (ann, bob) = (try connect(node, "ann").client, try connect(node, "bob").client)
@@ -76,7 +76,7 @@ struct SessionCallTests {
         await node.stop()
     }
 
-    @Test("a disconnect reaches those who have all that it names, except the spared ones, with its code and reason")
+    @Test("disconnect closes connections that match all filters and are not whitelisted, with its code and reason")
     func disconnect() async throws {
         let node = try await start()
         let (phone, laptop, bob) = (try connect(node, "ann"), try connect(node, "ann"), try connect(node, "bob"))
@@ -96,7 +96,7 @@ struct SessionCallTests {
         await node.stop()
     }
 
-    @Test("lists have the first connections of an order, and the rooms that match")
+    @Test("lists return the first connections in sort order, and the matching rooms")
     func lists() async throws {
         let node = try await start()
         let all = try ["carl", "ann", "bob"].map { try connect(node, $0) }
@@ -112,7 +112,7 @@ struct SessionCallTests {
         await node.stop()
     }
 
-    @Test("without a key, nobody may touch connections or histories, nor the schedule of a room that he only reads")
+    @Test("without the API key, connections, histories and the schedule of a read-only room are off limits")
     func rights() async throws {
         let node = try await start(key: "")
         let calls = [
@@ -125,7 +125,7 @@ struct SessionCallTests {
         await node.stop()
     }
 
-    @Test("mistakes in a call are refused by name")
+    @Test("an invalid call is refused with the name of the field")
     func mistakes() async throws {
         let node = try await start()
         let calls = [
@@ -148,7 +148,7 @@ struct SessionCallTests {
         await node.stop()
     }
 
-    @Test("a message for later has the backend's id, else its idempotency key, else a new one")
+    @Test("a scheduled message has the backend's id, else its idempotency key, else a new one")
     func schedule() async throws {
         let node = try await start()
         let start = #"{"channel":"a","data":{"n":1},"#
@@ -175,7 +175,7 @@ struct SessionCallTests {
         await node.stop()
     }
 
-    @Test("a client's call reaches the backend without a name that is not proven, and gets its answer or its error")
+    @Test("an RPC reaches the backend without an unverified user name, and returns its result or error")
     func rpc() async throws {
         let backend = try HookServer { request in
             if request.contains("broken") { return HookServer.response("secret", status: "500 Oops") }
@@ -203,7 +203,7 @@ struct SessionCallTests {
         #expect(broken.contains("has answered 500") && !broken.contains("secret"))
         #expect(client.ask(#"{"id":5,"rpc":{"method":"dies"}}"#, id: 5).contains("does not answer"))
         #expect(backend.received.count { $0.contains("dies") } == 1)
-        // Only on a connection that was kept open would an HTTP client try again, and the backend then act twice.
+        // An HTTP client would only retry on a reused connection, and the backend would then act twice.
         #expect(client.ask(#"{"id":6,"rpc":{"method":"stays"}}"#, id: 6).hasPrefix(#"{"id":6,"rpc":"#))
         #expect(client.ask(#"{"id":7,"rpc":{"method":"dies"}}"#, id: 7).contains("does not answer"))
         #expect(backend.received.count { $0.contains("dies") } == 2)

@@ -5,7 +5,7 @@ import WebSocket
 
 /// Sessions without sockets: the test is the event loop and the kernel.
 @Suite struct SessionTests {
-    /// A thread that has nothing but a client edge.
+    /// A fake event loop for one client edge.
     private final class Loop: EdgeLoop {
         var now = Instant(nanoseconds: 1_000_000_000)
         var wall: Timestamp { 1_700_000_000_000 + now.nanoseconds / 1_000_000 }
@@ -124,7 +124,7 @@ import WebSocket
         #expect(node.edge.metrics.activeSessions == 1)
     }
 
-    @Test("an HTTP connection ends when it was idle for longer than the timer wheel reaches")
+    @Test("an idle HTTP connection is closed even if its timeout is beyond the range of the timer wheel")
     func idleRequests() {
         let node = Node { $0.idleTimeout = .seconds(300) }
         node.stream.receive(Array("OPTIONS / HTTP/1.1\r\nHost: test\r\n\r\n".utf8))
@@ -136,7 +136,7 @@ import WebSocket
         #expect(node.stream.isClosed)
     }
 
-    @Test("a connection and a subscription end 25 seconds after their tokens, unless there are new ones")
+    @Test("a connection and a subscription expire 25 seconds after their tokens, unless refreshed")
     func expiredTokens() {
         var tokens = NamedTokens()
         tokens.add("hour", user: "ann", end: 1_700_003_600)
@@ -153,7 +153,7 @@ import WebSocket
         }
         func pass(until second: UInt64) {
             node.loop.now = Instant(nanoseconds: second * 1_000_000_000)
-            // After a pause of the loop, nobody is late for a second.
+            // After the loop has stalled, timeouts are suspended for a second.
             for _ in 0..<4 {
                 node.edge.tick(now: node.loop.now, wall: node.loop.wall)
                 node.loop.now = node.loop.now + .milliseconds(500)

@@ -39,7 +39,7 @@ struct TableTests {
         let evicted = queue.evictRoom(worseThan: 1)
         #expect(evicted?.room == 3 && evicted?.from == 5)
         #expect(queue.evictRoom(worseThan: 1) == nil)
-        // A reply makes room even at the cost of a critical room, which is read from the log again.
+        // A reply evicts even a critical room, which is read from the log again.
         queue.append(frame("stored9", room: 5, offset: 9, .critical, isStored: true))
         #expect(queue.evictRoom(worseThan: OutboundFrame.Rank.reply)?.room == 5)
         queue.append(OutboundFrame(reply: Array("reply".utf8)))
@@ -56,7 +56,7 @@ struct TableTests {
         for n in 0..<6 { #expect(queue.popFirst()?.bytes == Array("\(n)".utf8)) }
     }
 
-    @Test("the wheel is never early and at most a granule late, also after a pause of many turns")
+    @Test("the wheel is never early and at most a granule late, even after a pause of many turns")
     func wheel() {
         var wheel = TimerWheel(granularity: .milliseconds(10), slots: 8, now: .zero)
         var due: [TimerWheel.Entry] = []

@@ -91,7 +91,7 @@ struct TenantTests {
         await node.stop()
     }
 
-    @Test("sharing a cursor is a right, which a guest needs for any named cursor", arguments: [false, true])
+    @Test("sharing a cursor is a permission, which a guest needs for any named cursor", arguments: [false, true])
     func sharedCursors(denies: Bool) async throws {
         let node = try await start(denies: denies)
         let (shared, own) = (#","ack":{"cursor":"w","shared":true}"#, #","ack":{"cursor":"w"}"#)
@@ -133,7 +133,7 @@ struct TenantTests {
         await node.stop()
     }
 
-    @Test("with access denied by default, no client chooses its name, also where senders are not stored")
+    @Test("with access denied by default, no client chooses its name, even where senders are not stored")
     func attributionWithoutSenders() async throws {
         let node = try await start(denies: true)
         let plain = try RawClient(port: node.port)

@@ -55,7 +55,7 @@ final class TestNode: Sendable {
     var port: Int { gateway.port }
     var url: String { "ws://127.0.0.1:\(port)" }
 
-    /// Runs on the loop; what the broker made of it is delivered in the same turn.
+    /// Runs on the loop; the resulting directives are delivered in the same turn.
     func onLoop<Value: Sendable>(_ body: @escaping @Sendable (FakeBroker, GatewayShard) -> Value) async -> Value {
         let (broker, edge, shard) = (broker, edge, shards[0])
         return try! await shard.loop.submit {
@@ -157,7 +157,7 @@ final class RawClient: @unchecked Sendable {
         var buffer = [UInt8](repeating: 0, count: 65536)
         while true {
             let count = recv(descriptor, &buffer, buffer.count, 0)
-            // A process that was stopped and goes on finds its timed calls cut short (signal(7)).
+            // Calls with a timeout are interrupted when a stopped process continues (signal(7)).
             if count < 0, errno == EINTR { continue }
             return count > 0 ? Array(buffer[..<count]) : []
         }
@@ -209,7 +209,7 @@ final class RawClient: @unchecked Sendable {
     enum Frame: Equatable {
         case text(String)
         case binary([UInt8])
-        /// Compressed, and of whatever kind.
+        /// A compressed frame with any opcode.
         case deflated([UInt8])
         case ping
         case pong
@@ -292,7 +292,7 @@ final class RawClient: @unchecked Sendable {
         return text() ?? ""
     }
 
-    /// Sends a command and returns the reply to it, passing over pushes.
+    /// Sends a command and returns the reply to it, skipping pushes.
     func ask(_ command: String, id: Int) -> String {
         say(command)
         while let text = text() {

@@ -6,7 +6,7 @@ import Rooms
 import Sessions
 import Testing
 
-/// Tokens by their names, without signatures.
+/// Fake tokens that are looked up by name and have no signatures.
 struct NamedTokens: TokenVerifier {
     var claims: [String: TokenClaims] = [:]
 
@@ -79,7 +79,7 @@ struct TokenTests {
 
     private func isRefused(_ reply: String, code: Int = 103) -> Bool { reply.contains(#""error":{"code":\#(code),"#) }
 
-    @Test("a token says who the client is, and what it names in the address counts for nothing")
+    @Test("the token identifies the client, and a user name in the URL is ignored")
     func identity() async throws {
         let node = try await start()
         let (ann, reply) = try connect(node, token: "ann", query: "?user=bob")
@@ -102,7 +102,7 @@ struct TokenTests {
         await node.stop()
     }
 
-    @Test("an expired token is told from an invalid one, which ends the connection")
+    @Test("an expired token is distinguished from an invalid one, which closes the connection")
     func refused() async throws {
         let node = try await start { $0.allowsAnonymous = false }
         let (expired, reply) = try connect(node, token: "old")
@@ -119,7 +119,7 @@ struct TokenTests {
         await node.stop()
     }
 
-    @Test("a request for a WebSocket may have the token in four places, and is refused without a valid one if need be")
+    @Test("an upgrade can carry the token in four ways, and is refused without a valid one if that is required")
     func upgrade() async throws {
         let node = try await start {
             $0.needsTokenAtUpgrade = true
@@ -150,7 +150,7 @@ struct TokenTests {
         await node.stop()
     }
 
-    @Test("a page with an outdated cookie may come again, and is not taken for one without a token")
+    @Test("a page with an expired cookie can reconnect, and is not treated as anonymous")
     func outdatedCookie() async throws {
         let node = try await start { $0.tokenCookie = Array("session".utf8) }
         for (token, isIn) in [("", false), (#""token":"ann""#, true)] {
@@ -166,7 +166,7 @@ struct TokenTests {
         await node.stop()
     }
 
-    @Test("on /ws, a client with a token speaks for its own user")
+    @Test("on /ws, a client with a token publishes as its own user")
     func speaker() async throws {
         let node = try await start { $0.broadcastRoom = "" }
         let client = try RawClient(port: node.port)
@@ -200,13 +200,13 @@ struct TokenTests {
         await node.stop()
     }
 
-    @Test("a token for a subscription that names a connection is good for no other")
+    @Test("a subscription token that is bound to a connection is refused on any other")
     func otherConnection() async throws {
         let node = try await start()
         let (ann, reply) = try connect(node, token: "ann2")
         let mark = try #require(reply.range(of: #""client":""#))
         let id = String(reply[mark.upperBound...].prefix { $0 != "\"" })
-        // SDKs ask for another token then. They have kept this one from before a short break of the network.
+        // SDKs reuse their token after a brief network outage. This error makes them fetch a new one.
         #expect(isRefused(subscribe(ann, "$plan", id: 2, token: "ann-plan@another"), code: 109))
         #expect(subscribe(ann, "$plan", id: 3, token: "ann-plan@\(id)").contains("\"subscribe\":{"))
         #expect(
@@ -215,7 +215,7 @@ struct TokenTests {
         await node.stop()
     }
 
-    /// Its keys are on their way.
+    /// A verifier whose keys have not been fetched yet.
     private struct LateKeys: TokenVerifier {
         func verify(_ token: ArraySlice<UInt8>, at time: Timestamp) throws(TokenRefusal) -> TokenClaims {
             if token.elementsEqual("known".utf8) { return TokenClaims() }
@@ -223,7 +223,7 @@ struct TokenTests {
         }
     }
 
-    @Test("a token whose key may still come is a temporary error, so that SDKs keep it and try again")
+    @Test("a token whose key may yet be fetched is a temporary error, so that SDKs keep it and try again")
     func lateKeys() async throws {
         let node = try await start { $0.tokens = LateKeys() }
         let (_, reply) = try connect(node, token: "new")
@@ -236,7 +236,7 @@ struct TokenTests {
         await node.stop()
     }
 
-    @Test("a client may show a new token, and leaves the rooms that this one does not allow")
+    @Test("a client that refreshes its token leaves the rooms that the new one does not allow")
     func refresh() async throws {
         let node = try await start()
         let (ann, _) = try connect(node, token: "ann")
@@ -252,7 +252,7 @@ struct TokenTests {
         await node.stop()
     }
 
-    @Test("a token for a subscription opens one room to one user")
+    @Test("a subscription token opens one room to one user")
     func subscription() async throws {
         let node = try await start()
         let (ann, _) = try connect(node, token: "ann2")

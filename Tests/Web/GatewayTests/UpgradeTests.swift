@@ -89,7 +89,7 @@ struct UpgradeTests {
         }
     }
 
-    @Test("after many sessions the tables and the descriptors are back at their baseline")
+    @Test("after many sessions the registries and the descriptors are back at their baseline")
     func cleanup() async throws {
         let node = try await TestNode.start()
         #expect(sockets(boundTo: node.port) == 1, "the listener")
@@ -113,7 +113,7 @@ struct UpgradeTests {
         await node.stop()
     }
 
-    @Test("an answer that comes when its client has gone is not given to the one in its place")
+    @Test("a late reply does not reach the next client in the same slot")
     func lateAnswer() async throws {
         let node = try await TestNode.start { $0.broadcastRoom = "" }
         do {
@@ -134,7 +134,7 @@ struct UpgradeTests {
         await node.stop()
     }
 
-    @Test("above the ceiling a connection is refused with 503 and a time to come back; the others are unaffected")
+    @Test("above the ceiling a connection is refused with 503 and Retry-After; the others are unaffected")
     func ceiling() async throws {
         let node = try await TestNode.start { $0.maxConnections = 2 }
         let a = try RawClient(port: node.port)
@@ -150,7 +150,7 @@ struct UpgradeTests {
         await node.stop()
     }
 
-    @Test("close to the descriptor limit new connections are refused, those that are there go on")
+    @Test("near the descriptor limit, new connections are refused and existing ones keep working")
     func descriptors() async throws {
         let node = try await TestNode.start()
         let a = try RawClient(port: node.port)
@@ -189,7 +189,7 @@ struct UpgradeTests {
         await node.stop()
     }
 
-    @Test("with an API key configured the server API wants it")
+    @Test("with an API key configured the server API requires it")
     func apiKey() async throws {
         let node = try await TestNode.start { $0.apiKey = Array("secret".utf8) }
         for (header, status) in [("", 401), ("X-API-Key: wrong!\r\n", 401), ("X-API-Key: secret\r\n", 200)] {

@@ -7,12 +7,12 @@ import Tokens
 @Suite struct BackendAnswerTests {
     private func read(_ text: String) throws -> TokenClaims { try BackendAnswer.read(Array(text.utf8)) }
 
-    @Test func `the backend says who the client is, with its roles`() throws {
+    @Test func `the backend names the user and its roles`() throws {
         let ann = Identity(try read(#"{"result":{"user":"ann","roles":["editor"],"info":{"name":"Ann"}}}"#))
         #expect(ann.isAuthenticated && ann.user == Array("ann".utf8) && ann.roles == ["editor"])
     }
 
-    @Test func `a client without a user is a guest, who has no more rights than without a token`() throws {
+    @Test func `a client without a user is a guest, with only anonymous permissions`() throws {
         let guest = Identity(try read(#"{"result":{"user":""}}"#))
         #expect(!guest.isAuthenticated)
     }

@@ -44,7 +44,7 @@ import Testing
 
     // MARK: Signatures
 
-    @Test("a key that is missing at an address may come within a minute, and is asked for")
+    @Test("an unknown key triggers a fetch, and has a minute to appear at the URL")
     func fetchedKeys() throws {
         let token = Array(try token(#"{"sub":"ann"}"#).utf8)[...]
         func remedies(_ secret: String, _ areFetched: Bool) throws -> [TokenRefusal.Remedy?] {
@@ -62,7 +62,7 @@ import Testing
         #expect(try remedies("the key before", true) == [.timeout, .timeout, .newToken])
     }
 
-    @Test("nobody is sent away for good while the address of the keys is down, and an expired token needs no patience")
+    @Test("refusals stay temporary while the key URL is down, but an expired token is refused immediately")
     func unreachableKeys() throws {
         let rules = try TokenRules(secret: "", file: nil, audience: "", issuer: "", roles: "roles")
         let keys = TokenKeys(rules, areFetched: true)
@@ -112,7 +112,7 @@ import Testing
     func forged() throws {
         let pem = try signed("rsa.pem")
         let set = try keys(secret: "", file: pem)
-        // The text of a public key is no secret.
+        // A public key must not be accepted as an HMAC secret.
         #expect(refusal(of: try token(#"{"sub":"ann"}"#, secret: pem), by: set) == .key)
         func coded(_ text: String) -> String { String(decoding: Base64.url.encode(Array(text.utf8)), as: UTF8.self) }
         let own = try keys()
@@ -134,7 +134,7 @@ import Testing
         #expect(refusal(of: good, by: own) == nil)
     }
 
-    @Test("a token that names its key is checked with that key, and keys without names take every token")
+    @Test("a token with a key id is checked against that key, and keys without ids are tried for every token")
     func keyNames() throws {
         func row(_ name: String, _ secret: String) -> String {
             let key = String(decoding: Base64.url.encode(Array(secret.utf8)), as: UTF8.self)
@@ -156,13 +156,13 @@ import Testing
         #expect(refusal(of: try named("gone", "one"), by: set) == .key)
         #expect(refusal(of: try token("{}", secret: "two"), by: set) == nil, "it names none, so both are tried")
         #expect(refusal(of: try named("any", "one"), by: try keys(secret: "one")) == nil)
-        // The keys are exchanged while clients are there.
+        // The keys are rotated at run time.
         set.use(try TokenRules(secret: "three", file: nil, audience: "", issuer: "", roles: "roles"))
         #expect(refusal(of: try token("{}", secret: "three"), by: set) == nil)
         #expect(refusal(of: try token("{}", secret: "two"), by: set) == .signature)
     }
 
-    @Test("one key that cannot be used does not spoil the set, and is named")
+    @Test("an unusable key is reported, and does not invalidate the set")
     func mixedSet() throws {
         let weak = #"{"kty":"RSA","kid":"weak","n":"wfHx8Q","e":"AQAB"}"#
         let secret = String(decoding: Base64.url.encode(Array("one".utf8)), as: UTF8.self)
@@ -179,7 +179,7 @@ import Testing
         #expect(refusal(of: try token("{}", secret: "one"), by: TokenKeys(rules)) == nil)
     }
 
-    @Test("a token that names its key is accepted wherever that key stands in a large set")
+    @Test("a token that names its key is accepted wherever that key is in a large set")
     func largeSet() throws {
         func encoded(_ bytes: some Sequence<UInt8>) -> String {
             String(decoding: Base64.url.encode(Array(bytes)), as: UTF8.self)
@@ -233,7 +233,7 @@ import Testing
             (#"{"keys":[]}"#, "there is no key"),
             (#"{"keys":{}}"#, "keys is not an array"),
             (#"{"kty":"oct","k":"a+b"}"#, "k is missing or not in base64url"),
-            (#"{"kty":"EC","crv":"P-256","kid":"x","x":"AQ","y":"AQ"}"#, "key x: x and y have 32 bytes"),
+            (#"{"kty":"EC","crv":"P-256","kid":"x","x":"AQ","y":"AQ"}"#, "key x: x and y must have 32 bytes"),
             (#"{"kty":"RSA","n":"wfHx8Q","e":"AQAB"}"#, "an RSA key of 32 bits"),
             ("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", "a PEM block CERTIFICATE"),
             ("-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----\n", "not a key for RSA"),
@@ -250,7 +250,7 @@ import Testing
 
     // MARK: Claims
 
-    @Test("Centrifugo's claims mean what they mean there")
+    @Test("claims have the same meaning as in Centrifugo")
     func claims() throws {
         let keys = try keys(audience: "chat", issuer: "shop", roles: "realm_access.roles")
         let token = try token(
@@ -281,7 +281,7 @@ import Testing
         #expect(may(.read, "a") && !may(.publish, "a") && !may(.read, "c"))
     }
 
-    @Test("what a token says of the client in its rooms is kept, whatever JSON or base64 it is")
+    @Test("a token's per-room data is preserved, whether JSON or base64")
     func details() throws {
         let keys = try keys()
         func claims(_ text: String) throws -> TokenClaims {
@@ -301,7 +301,7 @@ import Testing
         #expect(try claims(#"{"channel":"a","allow":["pub"]}"#).details[RoomName("a")]?.mayPublish == true)
     }
 
-    @Test("a token for Centrifugo is not refused for what only gives rights, and the operator is told")
+    @Test("unsupported claims that only add permissions are reported, and do not invalidate the token")
     func ignoredClaims() throws {
         let keys = try keys()
         for (text, reason) in [
@@ -319,7 +319,7 @@ import Testing
         #expect(empty.subscription == nil && empty.rooms == [RoomName("a")] && empty.ignored.isEmpty)
     }
 
-    @Test("the claim with the roles may have points in its name")
+    @Test("the claim with the roles may have dots in its name")
     func roles() throws {
         let keys = try keys(roles: "https://example.org/roles")
         let token = try token(#"{"https://example.org/roles":["editor"]}"#)
@@ -327,7 +327,7 @@ import Testing
         #expect(try self.keys(roles: ".").verify(Array(token.utf8)[...], at: Self.now).roles == [])
     }
 
-    @Test("the end of a connection is expire_at if the token has it, and 0 is no end")
+    @Test("expire_at overrides the connection's expiry, and 0 means never")
     func end() throws {
         let keys = try keys()
         func end(_ claims: String) throws -> Timestamp? {
@@ -339,7 +339,7 @@ import Testing
         #expect(try end(#"{"exp":2000000000,"expire_at":0}"#) == nil)
     }
 
-    @Test("claims that do not fit are refused, and the reason names them")
+    @Test("invalid claims are refused, and the reason names them")
     func badClaims() throws {
         let keys = try keys(audience: "chat", issuer: "shop")
         let head = #""aud":"chat","iss":"shop""#

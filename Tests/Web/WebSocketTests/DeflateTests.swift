@@ -33,7 +33,7 @@ struct DeflateTests {
         #expect(PermessageDeflate.answer(to: offers.map(Octet.trimmed)) == answer)
     }
 
-    /// What a server that has agreed makes of a client's bytes.
+    /// Parses a client's bytes as a server that has negotiated compression.
     private func read(_ bytes: [UInt8], limit: Int = 1 << 16) throws(WebSocketError) -> [String] {
         var parser = FrameParser(role: .server, maxMessageSize: limit)
         parser.allowsDeflate = true
@@ -71,7 +71,7 @@ struct DeflateTests {
         #expect(try read(frame(0x81, ascii("a")) + frame(0xC1, hello) + frame(0x81, [])) == ["a", "Hello", ""])
     }
 
-    @Test("RSV1 is an error without an agreement, on control frames and on continuations")
+    @Test("RSV1 is an error unless negotiated, on control frames and on continuations")
     func reservedBit() {
         let hello: [UInt8] = [0xF2, 0x48, 0xCD, 0xC9, 0xC9, 0x07, 0x00]
         #expect(parse(frame(0xC1, hello)).error == .reservedBits(4))
@@ -80,7 +80,7 @@ struct DeflateTests {
         #expect(throws: WebSocketError.reservedBits(6)) { try read(frame(0xE1, hello)) }
     }
 
-    @Test("what a deflater writes is read back; what gains nothing stays as it is")
+    @Test("deflated messages round-trip, and incompressible ones are left as they are")
     func roundTrip() throws {
         let deflater = MessageDeflater()
         var random = Xoshiro256(seed: 7)
@@ -111,10 +111,10 @@ struct DeflateTests {
         #expect(small.count * 5 < repetitive.count, "more than 80 % saved")
         let noise = (0..<5000).map { _ in UInt8(truncatingIfNeeded: random.next()) }
         #expect(noise.withUnsafeBytes { deflater.deflate($0) } == nil)
-        #expect(repetitive.withUnsafeBytes { deflater.deflate($0) } == small, "each message stands for itself")
+        #expect(repetitive.withUnsafeBytes { deflater.deflate($0) } == small, "each message is compressed independently")
     }
 
-    @Test("a message that inflates beyond the limit is refused without taking the memory")
+    @Test("a message that inflates beyond the limit is refused without allocating the memory")
     func bomb() throws {
         let deflater = MessageDeflater(level: 9)
         let zeros = [UInt8](repeating: UInt8(ascii: "0"), count: 50 << 20)
@@ -126,7 +126,7 @@ struct DeflateTests {
         #expect(try read(frame(0xC1, fitting)).map(\.utf8.count) == [65536])
     }
 
-    @Test("bytes that are no deflate stream, or no text, end the connection with 1007")
+    @Test("an invalid deflate stream or invalid text closes the connection with 1007")
     func hostile() throws {
         #expect(throws: WebSocketError.invalidCompression) { try read(frame(0xC1, [0xFF, 0xFF, 0xFF, 0xFF])) }
         #expect(WebSocketError.invalidCompression.closeCode == .invalidPayload)
@@ -137,7 +137,7 @@ struct DeflateTests {
         var random = Xoshiro256(seed: 3)
         for _ in 0..<Effort.of(4000, thorough: 20_000) {
             let noise = (0..<Int(random.below(40))).map { _ in UInt8(truncatingIfNeeded: random.next()) }
-            // Whatever it is, it ends.
+            // Any input must terminate.
             _ = try? read(frame(0xC2, noise), limit: 4096)
         }
     }
@@ -149,17 +149,17 @@ struct DeflateTests {
             let message = try blocks.withUnsafeBytes { try MessageInflater().inflate($0, limit: 16 << 20) }
             #expect(message.isEmpty)
         }
-        // Filling memory anew for each block would take minutes.
+        // Clearing the buffer again for each block would take minutes.
         #expect(time < .seconds(20))
     }
 
-    @Test("a message that was cut off is refused; one that ends with its last block is whole")
+    @Test("a truncated message is refused, and one that ends with a final block is complete")
     func cutOff() throws {
         let inflater = MessageInflater()
         func inflate(_ bytes: [UInt8]) throws -> String {
             String(decoding: try bytes.withUnsafeBytes { try inflater.inflate($0, limit: 100) }, as: UTF8.self)
         }
-        // RFC 7692, 7.2.3: a flushed block, and last blocks with and without the empty one behind them.
+        // RFC 7692, 7.2.3: a flushed block, and last blocks with and without the empty one after them.
         #expect(try inflate([0xF2, 0x48, 0xCD, 0xC9, 0xC9, 0x07, 0x00]) == "Hello")
         #expect(try inflate([0xF3, 0x48, 0xCD, 0xC9, 0xC9, 0x07, 0x00, 0x00]) == "Hello")
         #expect(try inflate([0xF3, 0x48, 0xCD, 0xC9, 0xC9, 0x07, 0x00]) == "Hello")
@@ -171,10 +171,10 @@ struct DeflateTests {
         }
     }
 
-    @Test("a message of the largest size may be compressed though it grows by that")
+    @Test("a message of the maximum size is accepted even if compression makes it larger")
     func incompressible() throws {
         let message = String(repeating: "a", count: 4096)
-        // One stored block, as zlib makes it of what does not shrink; the tail follows.
+        // One stored block, which zlib emits for incompressible data; the tail follows.
         let stored = [0x00, 0x00, 0x10, 0xFF, 0xEF] + ascii(message) + [0x00]
         #expect(try read(frame(0xC1, stored), limit: 4096) == [message])
         #expect(throws: WebSocketError.messageTooBig(length: 4096, limit: 4095)) {

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Frame fuzzing")
 struct FrameFuzzTests {
-    @Test("mutated streams never trap, and read the same however they are cut")
+    @Test("mutated streams never trap, and read the same however they are split")
     func mutations() {
         var random = Xoshiro256(seed: 2026)
         var refused = 0

@@ -42,7 +42,7 @@ struct FrameParserTests {
         )
     }
 
-    @Test("a conversation reads the same however the reads are cut")
+    @Test("a conversation reads the same however the reads are split")
     func splits() {
         let bytes = Self.conversation
         #expect(parse(bytes).events == Self.conversationEvents)
@@ -53,7 +53,7 @@ struct FrameParserTests {
         for size in [1, 2, 3, 5, 7, 16, 64] { #expect(parse(bytes, reads: [size]).events == Self.conversationEvents) }
     }
 
-    @Test("a message that arrives in pieces says how much is missing and is not looked at before")
+    @Test("a partial message reports how many bytes it needs, and is not parsed until they arrive")
     func bytesNeeded() throws {
         var parser = FrameParser(role: .server, maxMessageSize: 1 << 20)
         var bytes = frame(0x82, [UInt8](repeating: 9, count: 100_000))
@@ -171,7 +171,7 @@ struct FrameParserTests {
         #expect(parse(frame(0x88, longest)).events.first?.payload.count == 123)
     }
 
-    @Test("bytes after a close frame are swallowed, and an error is final")
+    @Test("bytes after a close frame are ignored, and an error is final")
     func terminalStates() throws {
         #expect(parse(frame(0x88, []) + [0xFF, 0xFF, 0xFF]).events.count == 1)
         var parser = FrameParser(role: .server, maxMessageSize: 100)

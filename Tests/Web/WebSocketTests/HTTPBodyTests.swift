@@ -45,7 +45,7 @@ struct HTTPBodyTests {
         }
     }
 
-    @Test("chunks become one body however the reads are cut, without extensions and trailers; the next request stays")
+    @Test("chunks form one body however reads are split, without extensions, trailers or the next request")
     func chunks() throws {
         let text =
             "4\r\nWiki\r\n0005;a=b;c=\"d e\"\r\npedia\r\nB \r\n in\r\nchunks\r\n0\r\nExpires: 0\r\nX: y\r\n\r\nGET /"
@@ -67,7 +67,7 @@ struct HTTPBodyTests {
     }
 
     @Test(
-        "what could be read in two ways is refused",
+        "ambiguous framing is refused",
         arguments: [
             "\r\n", "x\r\n", ";\r\n", "-1\r\n", "0x4\r\nWiki\r\n", "4\nWiki\r\n", "4\r\nWikiX", "4\r\nWiki\n0\r\n",
             "4\r\rWiki\r\n", "4;a\u{0}\r\nWiki\r\n", "0\r\n\r\r", "0\r\nX: \u{1}\r\n\r\n", "0000000000000000\r\n\r\n",

@@ -52,7 +52,7 @@ struct HTTPRequestTests {
         #expect(head.fields[0].name.elementsEqual(ascii("Host")))
     }
 
-    @Test("a head reads the same however the reads are cut")
+    @Test("a head reads the same however the reads are split")
     func splits() throws {
         let text = get("Upgrade: websocket", "Cookie: a=b; c=d")
         let bytes = ascii(text)
@@ -131,7 +131,7 @@ struct HTTPRequestTests {
         #expect((400..<600).contains(found?.status.rawValue ?? 0))
     }
 
-    @Test("a whole URL as the target reads like its path, as clients of proxies send it")
+    @Test("an absolute URL as the target reads like its path, as clients of proxies send it")
     func wholeURLs() throws {
         for (target, path, query) in [
             ("http://a.example:8000/ws?x=/1", "/ws", "x=/1"), ("HTTPS://a", "/", nil), ("ws://[::1]?q", "/", "q"),

@@ -4,7 +4,7 @@ import WebSocket
 @Suite("Addresses of HTTP servers")
 struct HTTPURLTests {
     @Test(
-        "the parts of an address",
+        "a URL is split into its parts",
         arguments: [
             ("https://example.org", "example.org", "/"), ("http://a:8080/x/y?z=1#top", "a:8080", "/x/y?z=1"),
             ("HTTPS://[::1]:443?q", "[::1]", "/?q"), ("http://127.0.0.1:80/", "127.0.0.1", "/"),
@@ -30,7 +30,7 @@ struct HTTPURLTests {
     }
 
     @Test(
-        "what is no address",
+        "invalid URLs are refused",
         arguments: [
             "", "example.org", "ftp://a", "http://", "http://a:0", "http://a:b", "http://a:99999", "http://u:p@a",
             "http://[::1",

@@ -97,7 +97,7 @@ struct HandshakeTests {
         #expect(refusal(request(with: ["Content-Length: 0"])) == nil)
     }
 
-    @Test("refusals say how to do better")
+    @Test("refusals say how to correct the request")
     func refusalResponses() throws {
         func head(_ refusal: HandshakeRefusal) throws -> HTTPResponseHead {
             var out: [UInt8] = []

@@ -3,7 +3,7 @@ import Testing
 
 @testable import WebSocket
 
-/// What a parser made of a byte stream.
+/// The result of parsing a byte stream.
 struct Outcome: Equatable {
     struct Event: Equatable {
         var kind: FrameEvent.Kind

@@ -22,14 +22,14 @@ package struct ClientCommand: Equatable, Sendable {
         case ping
         /// Our extension: the client has processed everything up to `position`.
         case acknowledge(channel: ArraySlice<UInt8>, position: StreamPosition)
-        /// Our extension: the client has failed at the message at `position`, and has processed all before it.
+        /// Our extension: the client failed to process the message at `position`, and has processed all before it.
         case refuse(channel: ArraySlice<UInt8>, position: StreamPosition, reason: ArraySlice<UInt8>)
         /// Well-formed JSON that is not a valid command. Reply with the error, or disconnect with 3501 if `id` is 0,
         /// because no reply is possible then.
         case invalid(ClientError)
     }
 
-    /// The most bytes of the reason in a `nack`.
+    /// The maximum length of the reason in a `nack`, in bytes.
     static let reasonLimit = 1024
 
     /// The number that the reply repeats. 0 for `pong` and `send`.
@@ -86,7 +86,7 @@ package struct SubscribeRequest: Equatable, Sendable {
     package var position = StreamPosition()
     /// If `position` cannot be continued, fail the subscription with 112 instead of starting at the end of the room.
     package var rejectsUnrecovered = false
-    /// Send who joins and leaves, if the channel announces that.
+    /// Send join and leave events, if the channel has them enabled.
     package var wantsJoinLeave = false
     /// JSON for the application.
     package var data: ArraySlice<UInt8> = []
@@ -109,9 +109,9 @@ extension SubscribeRequest {
 package struct AcknowledgementRequest: Equatable, Sendable {
     /// The name of the durable cursor. Empty for acknowledgements that only last as long as the session.
     package var cursor: ArraySlice<UInt8> = []
-    /// The most unacknowledged publications. 0 selects the server's default.
+    /// The maximum number of unacknowledged publications. 0 selects the server's default.
     package var window: UInt32 = 0
-    /// The cursor is that of all users who say so. Otherwise, it belongs to the client's user.
+    /// The cursor is shared by all users who set this flag. Otherwise it is private to the client's user.
     package var isShared = false
 }
 
@@ -128,7 +128,7 @@ package struct PublishRequest: Equatable, Sendable {
     package var timeToLive: UInt64 = 0
     /// A JSON object of strings.
     package var tags: ArraySlice<UInt8> = []
-    /// Nil: the message is published at once. Only the server API has these members.
+    /// Nil: the message is published immediately. Only the server API has these members.
     package var schedule: ScheduleFields?
     /// The row of a keyed room that is set or removed. Nil for an ordinary publish.
     package var key: [UInt8]?
@@ -139,7 +139,7 @@ package struct PublishRequest: Equatable, Sendable {
 }
 
 /// `"producer": {"id": "…", "epoch": n, "seq": n}`: identifies a producer's publishes, to keep their order and to
-/// recognize repeats.
+/// detect duplicates.
 package struct ProducerField: Equatable, Sendable {
     package var id: ArraySlice<UInt8>
     package var epoch: UInt64
@@ -149,8 +149,8 @@ package struct ProducerField: Equatable, Sendable {
 /// A request for a page of a channel's history.
 package struct HistoryRequest: Equatable, Sendable {
     package var channel: ArraySlice<UInt8> = []
-    /// The most publications. 0 only asks for the current position, and nil (-1 on the wire) for as many as the server
-    /// allows.
+    /// The maximum number of publications. 0 only asks for the current position, and nil (-1 on the wire) for as many
+    /// as the server allows.
     package var limit: Int? = 0
     package var since: StreamPosition?
     package var reverse = false

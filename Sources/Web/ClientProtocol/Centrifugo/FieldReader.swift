@@ -7,7 +7,7 @@ struct FieldReader {
     /// Some member had the wrong type or exceeded a limit.
     var isBad = false
 
-    /// - Parameter depthLimit: of values that are passed on. Others may have any number of levels.
+    /// - Parameter depthLimit: applies to values that are forwarded. Other values may be nested to any depth.
     init(_ raw: UnsafeRawBufferPointer, frame: ArraySlice<UInt8>, from position: Int, depthLimit: Int) {
         self.scanner = JSONScanner(raw, from: position, depthLimit: .max)
         self.frame = frame
@@ -135,7 +135,7 @@ struct FieldReader {
         return boolean
     }
 
-    /// Returns the bytes of any value that others will read.
+    /// Returns the raw bytes of a value of any type that will be forwarded.
     mutating func raw() throws(JSONError) -> ArraySlice<UInt8> {
         let value = try scanner.value()
         if scanner.levels > depthLimit { isBad = true }
@@ -153,7 +153,7 @@ struct FieldReader {
     /// members that are refused, but that SDKs may send with an empty value.
     mutating func isUnused() throws(JSONError) -> Bool { isUnused(try scanner.value()) }
 
-    /// Reads a member whose numbers stand for kinds. Returns 0 if it requests nothing, and `.max` if it is no number.
+    /// Reads a numeric enum. Returns 0 if it is unset, and `.max` if it is not a number.
     mutating func choice() throws(JSONError) -> UInt64 {
         let value = try scanner.value()
         return isUnused(value) ? 0 : scanner.unsigned(value) ?? .max

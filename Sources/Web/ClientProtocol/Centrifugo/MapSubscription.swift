@@ -2,8 +2,8 @@ import Primitives
 
 /// The members of a subscribe command that make it one of Centrifugo's map subscriptions.
 ///
-/// The SDK first asks for the table, page by page, and then for the changes since the first page. The reply that has
-/// the phase `live` ends this. Source: centrifuge-js 5.7, `subscription.ts`.
+/// The SDK first asks for the table, page by page, and then for the changes since the first page. A reply with the
+/// phase `live` completes the subscription. Source: centrifuge-js 5.7, `subscription.ts`.
 package struct MapRequest: Equatable, Sendable {
     package enum Kind: UInt8, Sendable {
         /// An ordinary subscription.
@@ -23,7 +23,7 @@ package struct MapRequest: Equatable, Sendable {
 
     package var kind = Kind.none
     package var phase = Phase.live
-    /// The most rows of a page. 0 asks for as many as the server allows.
+    /// The maximum number of rows of a page. 0 asks for as many as the server allows.
     package var limit: Int32 = 0
     /// The page begins after this key.
     package var after: [UInt8] = []

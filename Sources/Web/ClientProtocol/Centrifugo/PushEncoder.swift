@@ -126,7 +126,7 @@ package enum PushEncoder {
         }
     }
 
-    /// Our extension: the server has acknowledged everything up to `offset` in the consumer's place.
+    /// Our extension: the server has acknowledged everything up to `offset` on the consumer's behalf.
     package static func appendGivenUp(
         channel: ArraySlice<UInt8>,
         offset: UInt64,

@@ -189,7 +189,7 @@ package enum ReplyEncoder {
         fields.number("offset", 3, offset, &out)
     }
 
-    /// Each `client` id may occur only once. As our extension, `cursor` says where the list goes on.
+    /// Each `client` id may occur only once. As our extension, `cursor` points to the next page.
     package static func encode(_ clients: [ClientInfo], cursor: UInt64?, as format: ClientFormat) -> [UInt8] {
         encode(format) { fields, out in writePresence(clients, cursor: cursor, &fields, &out) }
     }
@@ -291,7 +291,7 @@ package enum ReplyEncoder {
         reply(id, "nack", 1002, format, &out) { _, _ in }
     }
 
-    /// Answers a publish that has come as an `rpc` command. The data is the result of the server API.
+    /// Answers a publish that was sent as an `rpc` command. The data is the result of the server API.
     package static func appendRPC(
         id: UInt32,
         _ result: ServerResult,

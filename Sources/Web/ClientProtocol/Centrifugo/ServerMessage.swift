@@ -212,7 +212,7 @@ package struct ServerMessage {
 
         init(_ bytes: UnsafeRawBufferPointer) {
             self.bytes = bytes
-            // A node bounds the levels of a message, and adds its own around it.
+            // The node limits the nesting depth of a payload, but its envelope adds further levels.
             scanner = JSONScanner(bytes, depthLimit: .max)
         }
 

@@ -20,20 +20,20 @@ extension JSONError {
         return "line \(line), column \(column): " + reason(raw)
     }
 
-    private static let words = ": texts stand in double quotes, and the only words are true, false and null"
+    private static let words = ": strings need double quotes, and the only bare words are true, false and null"
 
     private func reason(_ raw: UnsafeRawBufferPointer) -> String {
         switch kind {
         case .unexpectedEnd: "the JSON ends too early: a bracket or a quotation mark is not closed"
         case .unexpectedByte: "unexpected \(found(raw))" + hint(raw)
         case .invalidLiteral: "unexpected \(found(raw))" + JSONError.words
-        case .invalidNumber: "this is not a number of JSON, such as 5, -0.5 or 1e3"
-        case .controlCharacter: #"a line break or tab inside a text is written as \n or \t"#
+        case .invalidNumber: "this is not a JSON number, such as 5, -0.5 or 1e3"
+        case .controlCharacter: #"a line break or tab inside a string is written as \n or \t"#
         case .invalidEscape: #"there is no such escape: a backslash itself is written as \\"#
         case .loneSurrogate: #"half of a pair of \u escapes"#
         case .invalidUTF8: "this is not UTF-8: the text has another encoding, such as Latin-1"
         case .tooDeep: "objects and arrays are nested too deeply"
-        case .duplicateMember: "this field is there twice"
+        case .duplicateMember: "this field occurs twice"
         case .tooManyMembers: "more than \(JSONScanner.memberLimit) fields"
         case .trailingBytes: "the JSON has ended before \(found(raw))"
         }
@@ -57,9 +57,9 @@ extension JSONError {
         case "\"}\"" where before == UInt8(ascii: ","), "\"]\"" where before == UInt8(ascii: ","):
             return ": there is a comma with nothing after it"
         case "\"'\"", "\"“\"", "\"”\"", "\"„\"", "\"‘\"", "\"’\"", "\"«\"":
-            return ": texts and names stand in straight double quotes"
+            return ": strings and names need straight double quotes"
         case "\"/\"", "\"#\"": return ": JSON has no comments"
-        case "\"=\"": return ": a colon stands between a name and its value"
+        case "\"=\"": return ": use a colon between a name and its value"
         case "quotation mark", "\"{\"", "\"[\"": return ": a comma or a colon is missing before it"
         default:
             let isLetter =

@@ -9,17 +9,17 @@ import Primitives
 ///
 /// The scanner is only valid as long as the buffer. Invalid input never traps.
 package struct JSONScanner {
-    /// The deepest nesting of a value that is passed on. Parsers of subscribers are recursive, and some end their
-    /// program at a thousand levels.
+    /// The maximum nesting depth of a forwarded value. Subscribers use recursive parsers, and some of those crash at a
+    /// thousand levels.
     package static let maximumDepth = 64
-    /// The most members of an object that is read member by member.
+    /// The maximum number of members of an object that is read member by member.
     package static let memberLimit = 512
 
     let base: UnsafeRawBufferPointer
     package private(set) var position: Int
     private let depthLimit: Int
     private var depth = 0
-    /// The levels of the last object or array that was read as a whole.
+    /// The nesting depth of the last object or array that was read as a whole.
     private(set) var levels = 0
     /// No member or element of the innermost object or array was read yet.
     private var isFresh = false
@@ -135,7 +135,7 @@ package struct JSONScanner {
     /// Skips a whole object or array without recursion. One bit per open level tells objects from arrays.
     private mutating func skipContainer() throws(JSONError) {
         var kinds: UInt64 = 0
-        // The bits of each 64 levels outside of the current ones.
+        // The bits of the enclosing levels, 64 to a word.
         var outer: [UInt64] = []
         var level = 0
         var opener: UInt8? = base[position]

@@ -1,4 +1,5 @@
-/// Clients of `/ws` read the sender and the room of a message from its payload, which a client of an SDK writes itself.
+/// Prevents spoofing. `/ws` clients read a message's sender and room from its payload, but an SDK client can put
+/// anything there.
 package enum PlainAttribution {
     /// Whether the payload is a JSON object with `"type":"message"`.
     package static func isMessage(_ payload: ArraySlice<UInt8>) -> Bool { otherMembers(of: payload) != nil }
@@ -23,8 +24,8 @@ package enum PlainAttribution {
         return out[...]
     }
 
-    /// Where a message has its members other than `user` and `room`. Nil if the payload is no message. Parsers disagree
-    /// about repeated names, so every occurrence counts.
+    /// The byte ranges of a message's members other than `user` and `room`. Nil if the payload is not a message.
+    /// Parsers disagree about duplicate names, so every occurrence counts.
     private static func otherMembers(of payload: ArraySlice<UInt8>) -> [Range<Int>]? {
         try? payload.withUnsafeBytes { raw -> [Range<Int>]? in
             var scanner = JSONScanner(raw, depthLimit: .max)

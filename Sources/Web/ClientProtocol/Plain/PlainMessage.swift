@@ -29,7 +29,7 @@ package enum PlainMessage: Equatable, Sendable {
     case leave(room: ArraySlice<UInt8>)
     case ping
     case pong
-    /// JSON that is no valid message. Answer with the error.
+    /// JSON that is not a valid message. Answer with the error.
     case invalid(ClientError)
 
     /// Decodes one frame. `id` is the raw JSON of the message's id, or empty. Slices share the storage of `frame`.

@@ -1,12 +1,12 @@
 import Primitives
 
-/// What has become of a room's messages at its subscribers. Each subscriber counts.
+/// Delivery statistics of a room. A message counts once per subscriber.
 package struct DeliveryCounts: Equatable, Sendable {
     package var delivered: UInt64 = 0
     package var acknowledged: UInt64 = 0
-    /// Sent again for lack of an acknowledgement.
+    /// Redelivered because they were not acknowledged.
     package var repeated: UInt64 = 0
-    /// Acknowledged by the server in a consumer's place: dead letters, and messages that had expired.
+    /// Acknowledged by the server on a consumer's behalf: dead letters, and messages that had expired.
     package var givenUp: UInt64 = 0
 
     package init() {}

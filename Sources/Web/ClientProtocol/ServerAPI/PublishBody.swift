@@ -1,6 +1,6 @@
 import Primitives
 
-/// Why a body of the server API was refused, in words for the developer of the program that sent it.
+/// Why the body of a server API request was refused, explained for the developer of the caller.
 package struct BodyRefusal: Error, Equatable, Sendable {
     /// False if the body is not a JSON object.
     package let isJSON: Bool
@@ -39,7 +39,7 @@ extension ServerAPI {
         }
     }
 
-    static let channelForm = "the name of a room, a text of 1 to 255 bytes without control characters"
+    static let channelForm = "the name of a room, a string of 1 to 255 bytes without control characters"
 
     /// Reads a body that is one JSON object. `take` must read exactly one value per call.
     static func readBody(
@@ -115,15 +115,15 @@ private struct PublishFields {
     private static let known: [(name: StaticString, form: String)] = [
         ("channel", ServerAPI.channelForm),
         ("data", "JSON with at most 64 levels"),
-        ("b64data", "a text in base64, with padding"),
-        ("idempotency_key", "a text of at most 255 bytes"),
+        ("b64data", "a base64 string, with padding"),
+        ("idempotency_key", "a string of at most 255 bytes"),
         ("ttl_ms", "a whole number of milliseconds, such as 5000"),
-        ("tags", "an object whose values are texts"),
-        ("producer", #"an object of "id", a text, and "epoch" and "seq", whole numbers"#),
+        ("tags", "an object whose values are strings"),
+        ("producer", #"an object of "id", a string, and "epoch" and "seq", whole numbers"#),
         ("skip_history", "true or false"),
         ("delta", "true or false"),
         ("version", "a whole number"),
-        ("version_epoch", "a text"),
+        ("version_epoch", "a string"),
         ("publish_at_ms", "a whole number of milliseconds since 1970, not of seconds"),
         ("delay_ms", "a whole number of milliseconds, at most ten years"),
         ("schedule_id", ServerAPI.scheduleIDForm),
@@ -214,14 +214,14 @@ private struct PublishFields {
             request.isBinary = false
         } else if let json, !["null", "\"\"", "{}"].contains(where: { json.elementsEqual($0.utf8) }) {
             // Some libraries always send `data`, and leave it empty if they send `b64data`.
-            problem = problem ?? "data and b64data are both there: a message has one of them"
+            problem = problem ?? "data and b64data are both set: choose one"
         } else if !hasBytes {
             problem = problem ?? "data is missing: the message, any JSON"
         }
         if schedule.time > 0 || hasDelay {
             request.schedule = schedule
             if schedule.time > 0, hasDelay {
-                problem = problem ?? "publish_at_ms and delay_ms are both there: choose one"
+                problem = problem ?? "publish_at_ms and delay_ms are both set: choose one"
             }
             if request.producer != nil { problem = problem ?? "a scheduled message has no producer: leave it out" }
         } else if !schedule.id.isEmpty {

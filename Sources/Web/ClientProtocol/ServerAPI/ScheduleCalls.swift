@@ -1,6 +1,7 @@
-/// The members of a publish of the server API that make it a scheduled one.
+/// The fields that turn a server API publish into a scheduled message.
 package struct ScheduleFields: Equatable, Sendable {
-    /// The year 2200 in seconds, which is 1970 in milliseconds: below this, the backend has most likely sent seconds.
+    /// The year 2200 if read as seconds, but still 1970 if read as milliseconds. A smaller value most likely means that
+    /// the backend sent seconds.
     static let earliest: UInt64 = 7_258_118_400
     /// The year 2200 in milliseconds.
     static let latest = earliest * 1000
@@ -15,7 +16,7 @@ package struct ScheduleFields: Equatable, Sendable {
     package var id: ArraySlice<UInt8> = []
 }
 
-/// Names a place in the list of a room's scheduled messages. To backends it is a text that means nothing.
+/// A position in the list of a room's scheduled messages. Backends see it as an opaque string.
 package struct ScheduleCursor: Equatable, Sendable {
     package var due: UInt64
     package var serial: UInt64
@@ -54,7 +55,7 @@ package struct ListedMessage: Sendable {
 }
 
 extension ServerAPI {
-    static let scheduleIDForm = "a text of at most 255 bytes"
+    static let scheduleIDForm = "a string of at most 255 bytes"
 
     static func decodeScheduled(
         _ body: ArraySlice<UInt8>,
@@ -62,7 +63,7 @@ extension ServerAPI {
     ) throws(BodyRefusal) -> ServerCall {
         var cursor = ScheduleCursor()
         var limit: UInt64 = 0
-        let fields = [("limit", "a whole number up to 1000"), ("cursor", "the cursor in the former page's result")]
+        let fields = [("limit", "a whole number up to 1000"), ("cursor", "the cursor in the previous page's result")]
         let channel = try readRoom(body, limits, fields) { (name, reader) throws(JSONError) in
             guard case "cursor" = name else {
                 limit = try reader.number(limit: 1000)

@@ -8,9 +8,9 @@
 /// The caller handles `X-API-Key` and the HTTP status. Publishes, histories and presence have the same members as in
 /// the client protocol.
 package enum ServerAPI {
-    /// The most channels in one broadcast or batch.
+    /// The maximum number of channels in one broadcast or batch.
     package static let channelLimit = 1000
-    /// The most commands in one batch that answer with lists, which bounds the size of its answer.
+    /// The maximum number of commands in a batch that return lists. It bounds the size of the response.
     package static let listLimit = 32
 
     /// Appends the body of the response.
@@ -56,7 +56,7 @@ package enum ServerResult: Sendable {
     /// `cursor` is nil on the last page.
     case presence([ClientInfo], cursor: UInt64?)
     case presenceStats(clients: UInt64, users: UInt64)
-    /// The answer to a publish with a time.
+    /// The result of a scheduled publish.
     case schedule(id: [UInt8], due: UInt64)
     /// `cursor` is nil on the last page.
     case scheduled([ListedMessage], total: UInt64, cursor: ScheduleCursor?)

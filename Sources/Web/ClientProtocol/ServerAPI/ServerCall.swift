@@ -31,7 +31,7 @@ package enum ServerCall: Equatable, Sendable {
     case publish(PublishRequest)
     /// The same message for each of several rooms.
     case broadcast([PublishRequest])
-    /// Calls that are no batches. Unless they are parallel, each begins when the one before is answered.
+    /// Batches cannot be nested. Unless the batch is parallel, each call starts when the previous one has completed.
     case batch([ServerCall], isParallel: Bool)
     case history(HistoryRequest)
     case presence(channel: ArraySlice<UInt8>, PageRequest)
@@ -41,7 +41,7 @@ package enum ServerCall: Equatable, Sendable {
     case scheduled(channel: ArraySlice<UInt8>, after: ScheduleCursor, limit: Int)
     case unschedule(channel: ArraySlice<UInt8>, id: ArraySlice<UInt8>)
     case sessions(SessionCall)
-    /// What has become of a room's messages.
+    /// Returns a room's delivery statistics.
     case report(SessionCall, channel: ArraySlice<UInt8>)
     indirect case table(TableCall)
     /// Sends a webhook's dead letters again.
@@ -89,7 +89,7 @@ extension ServerAPI {
             return .webhookRetry(name: String(decoding: name, as: UTF8.self))
         case .presence:
             var page = PageRequest()
-            let fields = [("limit", "a whole number"), ("cursor", "the cursor in the former page's result")]
+            let fields = [("limit", "a whole number"), ("cursor", "the cursor in the previous page's result")]
             let channel = try readRoom(body, limits, fields) { (name, reader) throws(JSONError) in
                 try page.member(name, &reader)
             }
@@ -154,7 +154,7 @@ extension ServerAPI {
         var request = HistoryRequest()
         let fields = [
             ("limit", "a whole number, or -1 for a full page"),
-            ("since", #"an object of "offset", a whole number, and "epoch", a text"#),
+            ("since", #"an object of "offset", a whole number, and "epoch", a string"#),
             ("reverse", "true or false"),
         ]
         let channel = try readRoom(body, limits, fields) { (name, reader) throws(JSONError) in
@@ -164,7 +164,7 @@ extension ServerAPI {
         return request
     }
 
-    /// One mistake refuses the whole batch, so that it can be corrected and sent again.
+    /// A single invalid command fails the whole batch, so that it can be corrected and resent without duplicates.
     private static func decodeBatch(
         _ body: ArraySlice<UInt8>,
         _ limits: ClientProtocolLimits

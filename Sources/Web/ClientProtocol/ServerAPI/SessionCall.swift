@@ -1,21 +1,21 @@
-/// A call of the server API that concerns connections. No registry knows them, so the call goes to every node.
+/// A server API call about connections. There is no cluster-wide registry of them, so the call goes to every node.
 package struct SessionCall: Equatable, Sendable {
     package enum Action: Equatable, Sendable {
         case subscribe(ServerSubscription)
         case unsubscribe(channel: ArraySlice<UInt8>)
         case disconnect(Disconnect)
-        /// Moves the end of the connections' tokens, in milliseconds since 1970. Nil: they never end.
+        /// Sets the expiry of the connections' tokens, in milliseconds since 1970. Nil means never.
         case refresh(end: UInt64?)
         /// Lists the first connections in this order.
         case list(ConnectionOrder, limit: Int)
         /// Counts the connections in the rooms whose names match. An empty pattern matches all.
         case channels(pattern: ArraySlice<UInt8>)
         case info
-        /// Sums up what has become of a room's messages.
+        /// Sums a room's delivery statistics.
         case report(channel: ArraySlice<UInt8>)
     }
 
-    /// The most connections in one list.
+    /// The maximum number of connections in one list.
     package static let listLimit = 10_000
 
     package let method: ServerMethod
@@ -25,7 +25,7 @@ package struct SessionCall: Equatable, Sendable {
     package let action: Action
 }
 
-/// Chooses the connections that have everything that is not empty here.
+/// Selects the connections that match every non-empty field.
 package struct SessionFilter: Equatable, Sendable {
     package var user: ArraySlice<UInt8> = []
     /// The id of a connection.
@@ -33,19 +33,19 @@ package struct SessionFilter: Equatable, Sendable {
     /// A room that the connection is in.
     package var room: ArraySlice<UInt8> = []
     package var address = ""
-    /// The ids of connections that are not chosen.
+    /// The ids of connections to exclude.
     package var spared: Set<[UInt8]> = []
 
     fileprivate var choosesAll: Bool { user.isEmpty && client.isEmpty && room.isEmpty && address.isEmpty }
 }
 
-/// A subscription that a backend gives to connections.
+/// A server-side subscription requested by a backend.
 package struct ServerSubscription: Equatable, Sendable {
-    /// The room, and where to begin in it.
+    /// The room, and the position to start from.
     package var request = SubscribeRequest()
-    /// What others see of the client in this room: JSON, or empty.
+    /// Metadata that other clients see about this one in the room: JSON, or empty.
     package var info: ArraySlice<UInt8> = []
-    /// What the client gets with the subscription: JSON, or empty.
+    /// Data sent to the client with the subscription: JSON, or empty.
     package var data: ArraySlice<UInt8> = []
 }
 
@@ -53,14 +53,14 @@ package struct ServerSubscription: Equatable, Sendable {
 package enum ConnectionOrder: String, CaseIterable, Sendable {
     /// The oldest.
     case age
-    /// Those with the most bytes that wait for them.
+    /// Those with the most unsent bytes.
     case lag
     /// Those in the most rooms.
     case rooms
     /// By the names of their users.
     case user
 
-    /// What the order looks at.
+    /// The values to sort by.
     package struct Key: Sendable {
         fileprivate var age: UInt64
         fileprivate var lag: Int
@@ -109,15 +109,15 @@ extension SessionCall {
 /// The members of a `SessionCall` that is being read.
 private struct SessionFields {
     static let forms = [
-        "user": "a text", "client": "the id of a connection", "address": "an IP address, as a text",
+        "user": "a string", "client": "the id of a connection", "address": "an IP address, as a string",
         "channel": ServerAPI.channelForm, "info": "JSON of at most 16 KiB", "data": "JSON with at most 64 levels",
-        "recover_since": #"an object of "offset", a whole number, and "epoch", a text"#,
+        "recover_since": #"an object of "offset", a whole number, and "epoch", a string"#,
         "whitelist": "a list of at most 1,000 ids of connections",
-        "disconnect": #"an object of "code", from 3000 to 4999, and "reason", a text of at most 123 bytes"#,
+        "disconnect": #"an object of "code", from 3000 to 4999, and "reason", a string of at most 123 bytes"#,
         "expired": "true or false", "expire_at": "a whole number of seconds since 1970",
         "expression": "empty: choose by user, client, channel or address",
         "sort": "one of " + ConnectionOrder.allCases.map(\.rawValue).joined(separator: ", "),
-        "limit": "a whole number up to \(SessionCall.listLimit)", "pattern": "a text such as chat:*",
+        "limit": "a whole number up to \(SessionCall.listLimit)", "pattern": "a string such as chat:*",
     ]
 
     static func names(of method: ServerMethod) -> [String]? {
@@ -224,7 +224,7 @@ private struct SessionFields {
         }
     }
 
-    /// A backend whose variable for the user is empty by mistake must not reach everybody.
+    /// A backend that sends an empty user by mistake must not affect every connection.
     private func expectFilter(_ names: String) throws(BodyRefusal) {
         if filter.choosesAll { throw BodyRefusal(isJSON: true, message: "whose connections? \(names) is missing") }
     }

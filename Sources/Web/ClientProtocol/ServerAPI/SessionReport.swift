@@ -1,11 +1,11 @@
 import Primitives
 
-/// The answer to a `SessionCall`: of one shard, of one node, or of the cluster.
+/// The result of a `SessionCall` for one shard, one node, or the cluster.
 package struct SessionReport: Equatable, Sendable {
-    /// About the most that the lists of connections and of rooms may take.
+    /// The approximate size limit of the connection and room lists.
     package static let bytesMax = 4 << 20
 
-    /// How many connections the call has chosen.
+    /// How many connections matched.
     package var matched = 0
     package private(set) var connections: [ConnectionRecord] = []
     /// The number of connections in each room.
@@ -18,7 +18,7 @@ package struct SessionReport: Equatable, Sendable {
 
     package init() {}
 
-    /// There are more rooms than `rooms` may have.
+    /// `rooms` has exceeded its size limit.
     package var hasTooManyRooms: Bool { roomBytes > SessionReport.bytesMax }
 
     package mutating func count(_ connections: Int, in room: [UInt8]) {
@@ -29,7 +29,7 @@ package struct SessionReport: Equatable, Sendable {
         rooms[room, default: 0] += connections
     }
 
-    /// Sets the list, as far as there is room for it. `records` must be in order.
+    /// Sets the list, truncated to the size limit. `records` must be sorted.
     package mutating func list(_ records: some Sequence<ConnectionRecord>) {
         connections = []
         var bytes = 0
@@ -51,7 +51,7 @@ package struct SessionReport: Equatable, Sendable {
         list((connections + other.connections).sorted { order.precedes($0.key, $1.key) }.prefix(limit))
     }
 
-    /// The answer as the server API gives it.
+    /// Writes the report in the format of the server API.
     func write(as method: ServerMethod, _ fields: inout MessageWriter, _ out: inout [UInt8]) {
         switch method {
         case .connections:
@@ -111,14 +111,14 @@ package struct ConnectionRecord: Equatable, Sendable {
     package var address = ""
     /// `json`, `protobuf` or `plain`.
     package var dialect = ""
-    /// What its token says of it: JSON, or empty.
+    /// The `info` claim of its token: JSON, or empty.
     package var info: [UInt8] = []
     package var roles: [String] = []
     package var rooms: [[UInt8]] = []
     /// When it was accepted and when it last sent something, in milliseconds since 1970.
     package var since: Timestamp = 0
     package var lastHeard: Timestamp = 0
-    /// The bytes that wait to be written to it.
+    /// The bytes waiting to be written to it.
     package var lag = 0
 
     package init() {}
@@ -167,7 +167,7 @@ package struct ConnectionRecord: Equatable, Sendable {
     }
 }
 
-/// A node and the sums over its WebSockets.
+/// A node and the totals of its WebSockets.
 package struct NodeRecord: Equatable, Sendable {
     package var identity = ""
     package var name = ""

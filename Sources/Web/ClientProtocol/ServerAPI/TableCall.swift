@@ -23,7 +23,7 @@ package struct TableCall: Equatable, Sendable {
 }
 
 extension TableCall {
-    private static let keyForm = "a text of 1 to \(PublishRequest.keyLimit) bytes"
+    private static let keyForm = "a string of 1 to \(PublishRequest.keyLimit) bytes"
 
     init(_ method: ServerMethod, _ body: ArraySlice<UInt8>, _ limits: ClientProtocolLimits) throws(BodyRefusal) {
         self.method = method
@@ -35,7 +35,7 @@ extension TableCall {
             var page = MapRequest()
             var key: [UInt8] = []
             let fields = [
-                ("limit", "a whole number"), ("cursor", "the cursor in the former page's result"), ("key", "a text"),
+                ("limit", "a whole number"), ("cursor", "the cursor in the previous page's result"), ("key", "a string"),
             ]
             channel = try ServerAPI.readRoom(body, limits, fields) { (name, reader) throws(JSONError) in
                 switch name {
@@ -60,13 +60,13 @@ extension TableCall {
         var request = PublishRequest()
         var mode = KeyMode.any
         var payloads = 0
-        var fields = [("key", keyForm), ("idempotency_key", "a text of at most 255 bytes")]
+        var fields = [("key", keyForm), ("idempotency_key", "a string of at most 255 bytes")]
         if !isRemoval {
             fields += [
-                ("data", "JSON with at most 64 levels"), ("b64data", "a text in base64, with padding"),
+                ("data", "JSON with at most 64 levels"), ("b64data", "a base64 string, with padding"),
                 ("key_mode", #""if_new" or "if_exists""#), ("ttl_ms", "a whole number of milliseconds, such as 5000"),
-                ("tags", "an object whose values are texts"), ("delta", "true or false"), ("version", "a whole number"),
-                ("version_epoch", "a text"),
+                ("tags", "an object whose values are strings"), ("delta", "true or false"), ("version", "a whole number"),
+                ("version_epoch", "a string"),
             ]
         }
         let channel = try ServerAPI.readRoom(body, limits, fields) { (name, reader) throws(JSONError) in

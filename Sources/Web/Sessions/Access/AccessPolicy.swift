@@ -13,7 +13,7 @@ struct AccessPolicy {
         self.context = context
     }
 
-    /// Notes who uses a room, if it is audited, and who is refused in any room.
+    /// Records access to an audited room, and denials in any room.
     func audit(_ action: Action, _ room: RoomName, by identity: Identity, refusal: PolicyRefusal? = nil) {
         if refusal != nil { context.configuration.denials?.note(identity, action, room, refusal: refusal) }
         guard let audit = context.configuration.audit, context.namespaces[context.namespaces.row(of: room)].isAudited
@@ -34,7 +34,7 @@ struct AccessPolicy {
 
     func refusal(of action: Action, in room: RoomName, by identity: Identity) -> ClientError? {
         let rules = context.namespaces[context.namespaces.row(of: room)]
-        // Dead letters come from a room with other rules, so no namespace opens them.
+        // Dead letters originate in a room with different rules, so no namespace grants access to them.
         let isLetters = context.configuration.deadLetterRooms.contains(room)
         guard let reason = Access.decide(identity, action, room, under: isLetters ? .tokensOnly : rules.access) else {
             return nil
@@ -44,9 +44,9 @@ struct AccessPolicy {
         return .permissionDenied
     }
 
-    /// Returns why a client is not told who is in a room, or nil if it is.
+    /// Returns why a client may not query a room's presence, or nil if it may.
     ///
-    /// - Parameter hasToken: the client is in the room with a token for it.
+    /// - Parameter hasToken: the client joined the room with a subscription token.
     func presenceRefusal(of room: RoomName, by identity: Identity, hasToken: Bool = false) -> ClientError? {
         if !hasToken, let refusal = refusal(of: .presence, in: room, by: identity) { return refusal }
         guard context.namespaces[context.namespaces.row(of: room)].presence.answers else {
@@ -111,7 +111,8 @@ struct AccessPolicy {
         return nil
     }
 
-    /// Uses one token of each rate limit, from the narrowest to the widest, or returns which of them has none.
+    /// Takes a token from each rate limit, from the narrowest to the widest. Returns the error of the first one that is
+    /// exceeded.
     func rateRefusal(in room: RoomName, namespace: Int32, by identity: Identity, _ allowance: inout PublishAllowance)
         -> ClientError?
     {
@@ -156,7 +157,8 @@ struct AccessPolicy {
 
     // MARK: Authors
 
-    /// The author of a publish. It stays unknown, and costs nothing, if the command leaves nothing that has a user.
+    /// The author of a publish. It is only needed for state that is kept per user: deduplication and the room limit.
+    /// Otherwise it is `.unknown`, which costs nothing.
     func author(_ identity: Identity, of request: PublishRequest? = nil) -> Author {
         let limits = identity.isBackend ? UserLimits() : UserLimits(rooms: context.configuration.userLimits.rooms)
         let isDeduplicated = request?.producer != nil || request?.idempotencyKey.isEmpty == false
@@ -170,7 +172,7 @@ struct AccessPolicy {
 }
 
 extension UserKey {
-    /// A name that no token proves does not count.
+    /// An unverified user name counts as anonymous.
     fileprivate init(_ identity: Identity) {
         let isProven = identity.isAuthenticated && !identity.user.isEmpty
         self = identity.isBackend ? .backend : isProven ? UserKey(user: identity.user) : .anonymous

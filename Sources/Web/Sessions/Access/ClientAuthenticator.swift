@@ -4,9 +4,9 @@ import Primitives
 import Rooms
 import WebSocket
 
-/// Checks the tokens of all client protocols, and counts the outcomes.
+/// Authenticates the clients of all protocols, by token or through an authorizer, and enforces revocations.
 final class ClientAuthenticator {
-    /// How long an SDK has for its new token. It asks the backend for one when the old one expires, and not before.
+    /// How long an SDK has to refresh its token. It only requests a new one once the old one has expired.
     private static let grace = Interval.seconds(25)
 
     private let context: EdgeContext
@@ -18,11 +18,11 @@ final class ClientAuthenticator {
         self.sessions = sessions
     }
 
-    /// Returns what the token says of its client, and counts the outcome.
+    /// Verifies a token, counts the outcome, and returns the claims.
     ///
     /// - Parameters:
-    ///   - room: the room that a token for a subscription must be for. Nil: the token must be for a connection.
-    ///   - user: whose token it must be. Nil: anybody's.
+    ///   - room: the room that a subscription token must name. Nil expects a connection token.
+    ///   - user: the required subject. Nil accepts any.
     ///   - connection: the id of the client's connection, if it has one.
     func claims(
         of token: ArraySlice<UInt8>,
@@ -52,7 +52,7 @@ final class ClientAuthenticator {
         }
     }
 
-    /// Checks a token that does not decide by itself whether the client may come in.
+    /// Verifies a token without counting the outcome, for checks that do not decide admission on their own.
     func check(
         _ token: ArraySlice<UInt8>,
         for room: RoomName? = nil,
@@ -66,10 +66,10 @@ final class ClientAuthenticator {
             throw TokenRefusal(.mismatch, "the token is \(other): channel")
         }
         guard user == nil || claims.user == user else {
-            throw TokenRefusal(.mismatch, "the token is another user's: sub")
+            throw TokenRefusal(.mismatch, "the token is for another user: sub")
         }
         guard claims.connection.isEmpty || claims.connection == connection || room == nil else {
-            // SDKs keep their tokens when they connect again, and then need one for the new connection.
+            // SDKs reuse their tokens after a reconnect, so they must be told to fetch one for the new connection.
             throw TokenRefusal(.mismatch, "the token is for another connection: client", remedy: .newToken)
         }
         guard !revocations.cover(claims.user, since: claims.issued) else {
@@ -78,7 +78,7 @@ final class ClientAuthenticator {
         return claims
     }
 
-    /// Asks somebody outside who a client is. `done` is called once, later.
+    /// Has an external authorizer identify a client. `done` is called once, asynchronously.
     func identify(
         _ client: UnknownClient,
         using authorizer: any ClientAuthorizer,
@@ -89,7 +89,8 @@ final class ClientAuthenticator {
             context.readClocks()
             context.metrics.identification.add(context.now - start)
             guard case .success(let claims) = answer else { return done(answer) }
-            // The login may have ended while the backend answered, and it can look again.
+            // The user may have been revoked while the request was in flight. A temporary error makes the client retry,
+            // so that the backend checks again.
             if revocations.cover(claims.user, since: claims.issued) {
                 return done(.failure(ConnectRefusal(.error(.internalError), because: "the user was just revoked")))
             }
@@ -97,16 +98,16 @@ final class ClientAuthenticator {
                 let cause = "the backend names no user, and no namespace admits anonymous clients"
                 return done(.failure(ConnectRefusal(.disconnect(.permissionDenied), because: cause)))
             }
-            noteIgnored(claims, "what auth.connect_url says")
+            noteIgnored(claims, "the auth.connect_url result")
             done(answer)
         }
     }
 
-    /// Ends all sessions of newly revoked users, whatever dates their tokens have, and refuses revoked tokens from here
-    /// on.
+    /// Closes all sessions of newly revoked users, whatever the issue times of their tokens, and refuses revoked tokens
+    /// from now on.
     ///
-    /// - Returns: by user, the latest date of these sessions' tokens that is still in the future. Their issuer's clock
-    ///   is ahead, so the revocation has to be extended to cover them.
+    /// - Returns: by user, the latest issue time of these sessions' tokens that is still in the future. Their issuer's
+    ///   clock is ahead, so the revocation has to be extended to cover them.
     func use(_ revocations: Revocations) -> [[UInt8]: Timestamp] {
         let former = self.revocations
         self.revocations = revocations
@@ -125,7 +126,7 @@ final class ClientAuthenticator {
         return postdated
     }
 
-    /// Returns the time at which whatever depends on the token is over, unless there is a new one.
+    /// Returns when the connection or subscription is closed unless its token is refreshed.
     func deadline(of claims: TokenClaims) -> Instant { deadline(ofTokenUntil: claims.end) }
 
     func deadline(ofTokenUntil end: Timestamp?) -> Instant {
@@ -135,7 +136,7 @@ final class ClientAuthenticator {
             + ClientAuthenticator.grace
     }
 
-    /// Returns the seconds until the client has to bring a new token. 0: never.
+    /// Returns the seconds until the client must refresh its token. 0 means never.
     func timeToLive(until end: Timestamp?) -> UInt32 {
         guard let end else { return 0 }
         return UInt32(clamping: max(1, end > context.wall ? (end - context.wall) / 1000 : 0))
@@ -143,10 +144,10 @@ final class ClientAuthenticator {
 }
 
 extension TokenRefusal {
-    /// Clients have no tokens here.
+    /// Token authentication is not configured.
     fileprivate static let withoutKeys = TokenRefusal(.key, "this server has no keys for tokens")
 
-    /// The error that lets an SDK do what helps: try again later, or get a new token. Nil: nothing does.
+    /// The error that makes an SDK retry later or fetch a new token. Nil if neither would help.
     private var remedyError: ClientError? {
         switch remedy {
         case .nothing: nil
@@ -155,7 +156,7 @@ extension TokenRefusal {
         }
     }
 
-    /// The reply to a connect command. After the one for good, the connection ends.
+    /// The reply to a connect command. If the error is permanent, the connection is then closed.
     var connectError: ClientError { remedyError ?? ClientError(code: 101, message: "unauthorized: \(text)") }
 
     var subscriptionError: ClientError {
@@ -163,7 +164,7 @@ extension TokenRefusal {
         return remedyError ?? ClientError(code: 103, message: "permission denied: \(text)")
     }
 
-    /// The reason for closing a connection. SDKs connect again, unless nothing helps.
+    /// The reason for closing a connection. SDKs reconnect unless the refusal is permanent.
     var disconnect: Disconnect {
         switch remedy {
         case .nothing: Disconnect(code: Disconnect.invalidToken.code, reason: "invalid token: \(text)")

@@ -2,20 +2,21 @@ import Access
 import ClientProtocol
 import WebSocket
 
-/// Somebody outside who says who a client is, such as a backend that knows its cookies. Confined to the edge's thread.
+/// An external service that identifies clients, such as a backend that checks their cookies. Confined to the edge's
+/// thread.
 package protocol ClientAuthorizer: AnyObject {
-    /// `done` is called once, later.
+    /// `done` is called once, asynchronously.
     func identify(_ client: UnknownClient, _ done: @escaping (Result<TokenClaims, ConnectRefusal>) -> Void)
 }
 
-/// A client that has shown no token.
+/// A client that has not presented a token.
 package struct UnknownClient {
     /// The id of its connection.
     package let id: [UInt8]
-    /// The request for the WebSocket.
+    /// The upgrade request.
     package let head: HTTPRequestHead
     package let format: ClientFormat
-    /// What the client says of itself. Empty on `/ws`.
+    /// The client's connect command. Empty on `/ws`.
     package let command: ConnectRequest
 
     package init(

@@ -2,12 +2,11 @@ import ClientProtocol
 import Primitives
 import WebSocket
 
-/// Why a client was turned away, or its connection was closed. Ordinary ends, such as those of a drain, are none of
-/// these.
+/// Why a client was refused or disconnected. Normal closes, such as those of a drain, do not count.
 package enum ClientRefusal: Int, CaseIterable, Sendable {
-    /// `auth.origins` does not have the web page.
+    /// `auth.origins` does not list the page's origin.
     case origin
-    /// Its token or key is not valid, or it has none and needs one.
+    /// Its token or API key is invalid, or a required one is missing.
     case credentials
     /// The backend behind `auth.connect_url` or `gateway.rpc_url` has refused it, or has not answered.
     case backend
@@ -15,12 +14,12 @@ package enum ClientRefusal: Int, CaseIterable, Sendable {
     case limit
     /// It reads too slowly, or does not answer pings.
     case slow
-    /// It asks for something that is not there, or breaks a protocol.
+    /// It requests something that does not exist, or violates the protocol.
     case request
     /// Its rooms have no owners.
     case rooms
 
-    /// Returns nil for codes that end a connection in the ordinary way.
+    /// Returns nil for the codes of a normal close.
     init?(closing code: UInt16) {
         switch code {
         case Disconnect.slow.code, Disconnect.noPong.code: self = .slow
@@ -36,10 +35,10 @@ package enum ClientRefusal: Int, CaseIterable, Sendable {
     }
 }
 
-/// Tells the operator now and then why clients are turned away. All shards of a node share it.
+/// A rate-limited log of why clients are refused. All shards of a node share it.
 package protocol ClientRefusalLog: Sendable {
-    /// - Parameter text: who the client is, and why. Not called if nobody is told.
+    /// - Parameter text: describes the client and the reason. Not called if the line is suppressed.
     func note(_ refusal: ClientRefusal, at now: Instant, _ text: () -> String)
-    /// The client is in, but with fewer rights than somebody has meant to give it.
+    /// The client was accepted, but with fewer permissions than its token or backend intended.
     func noteAccepted(at now: Instant, _ text: () -> String)
 }

@@ -44,7 +44,7 @@ struct NamespaceIndex {
     /// Longest prefix first. The last one is empty and matches all remaining rooms.
     private let prefixes: [[UInt8]]
     private let rules: ContiguousArray<NamespaceRules>
-    /// Apart from `rules`, which each publish copies.
+    /// Kept separate from `rules`, whose entries are copied on every publish.
     private let redeliveries: [RedeliveryRules?]
     private let tables: [TableRules?]
     /// True if the rooms of some namespace have members.
@@ -52,7 +52,7 @@ struct NamespaceIndex {
     /// True if some namespace coalesces changes.
     let coalesceAny: Bool
 
-    /// - Parameter knowsUsers: clients have tokens that say who they are.
+    /// - Parameter knowsUsers: clients are authenticated.
     init(_ namespaces: [GatewayNamespace], knowsUsers: Bool = false, deniesByDefault: Bool = false) {
         var sorted = namespaces.sorted { $0.prefix.count > $1.prefix.count }
         if sorted.last?.prefix.isEmpty != true { sorted.append(GatewayNamespace()) }

@@ -4,25 +4,25 @@ import Hubs
 import Primitives
 import Rooms
 
-/// Somebody outside who answers the `rpc` commands of clients. Confined to the edge's thread.
+/// An external service that handles the `rpc` commands of clients. Confined to the edge's thread.
 package protocol RemoteProcedures: AnyObject {
-    /// `done` is called once, with the data for the reply. It may be called within this call.
+    /// `done` is called once, with the data for the reply. It may be called synchronously.
     func call(_ call: RemoteCall, _ done: @escaping (Result<[UInt8], ConnectRefusal>) -> Void)
 }
 
-/// An `rpc` command, and who has sent it.
+/// An `rpc` command and its sender.
 package struct RemoteCall {
     package let client: [UInt8]
-    /// Empty unless the client has proved who it is.
+    /// Empty unless the client is authenticated.
     package let user: [UInt8]
     package let format: ClientFormat
     package let method: ArraySlice<UInt8>
     package let data: ArraySlice<UInt8>
 }
 
-/// What passes between a client and its backend: subscriptions that the backend gives, and the client's calls.
+/// Interaction with the backend: the subscriptions that it requests for the client, and the client's RPCs.
 extension CentrifugoSession {
-    /// The request number of a subscription that a backend has given.
+    /// The request number of a subscription that a backend has requested.
     static let givenNumber: UInt64 = 1 << 33
 
     /// The broker has answered for such a subscription.
@@ -71,7 +71,7 @@ extension CentrifugoSession {
         }
     }
 
-    /// SDKs cannot give a publish our own fields, such as an idempotency key, but they can send any data with a call.
+    /// SDKs cannot add our extension fields, such as an idempotency key, to a publish, but an RPC can carry any data.
     private func publish(_ id: UInt32, body: ArraySlice<UInt8>) {
         do throws(BodyRefusal) {
             let request = try ServerAPI.decodePublish(body, limits: edge.protocolLimits)

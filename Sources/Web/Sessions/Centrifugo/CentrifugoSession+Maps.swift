@@ -9,8 +9,8 @@ import Rooms
 /// The session keeps nothing between two pages. For a keyed room, the last step is an ordinary subscription that
 /// continues from the position of the first page.
 extension CentrifugoSession {
-    /// A reply is never dropped, so it has to fit into the queue. An SDK with six tables asks for six pages at once,
-    /// and the later ones get less and less.
+    /// A reply is never dropped, so it has to fit into the queue. An SDK with six tables asks for six pages at once, so
+    /// each further outstanding request gets a smaller share.
     private var pageBytes: Int {
         max(1024, (edge.configuration.queueBytes / 2 - waitingBytes) >> (outstanding == 0 ? 0 : outstanding + 1))
     }
@@ -50,7 +50,7 @@ extension CentrifugoSession {
         switch result {
         case .success(.table(let page)): send(page, of: .keys, to: UInt32(number))
         case .success: reply(UInt32(number), .internalError)
-        // A read has no outcome that could be unknown.
+        // The error for a timeout says that the outcome is unknown, which makes no sense for a read.
         case .failure(let error): reply(UInt32(number), (error == .timeout ? .noQuorum : error).clientError)
         }
     }
@@ -75,7 +75,7 @@ extension CentrifugoSession {
             key = identity.user
         }
         guard !key.isEmpty else { return reply(id, ClientError(code: 107, message: "key is missing")) }
-        // The removal of a key that is not there takes no sequence number, which would leave a hole.
+        // Removing a missing key consumes no sequence number, which would leave a gap in the producer's sequence.
         guard !request.isRemoval || request.producer == nil else {
             return reply(id, ClientError(code: 107, message: "a removal takes an idempotency key, but no producer"))
         }
@@ -113,7 +113,7 @@ extension CentrifugoSession {
             return reply(id, .tooManyRequests)
         }
         guard !map.isComplete else { return sendPage(id, request.map, of: map) }
-        // SDKs give up the connection after 5 s.
+        // SDKs drop the connection after 5 s.
         map.waiters.append(.init(session: self.id, id: id, request: request.map, deadline: edge.now + .seconds(3)))
         asked()
     }
@@ -156,7 +156,7 @@ extension CentrifugoSession {
         send { ReplyEncoder.appendSubscribe(id: id, result, as: format, to: &$0) }
     }
 
-    /// The call `vencejo.presence`. It counts as a publication, because everybody in the room may be told of it.
+    /// The call `vencejo.presence`. It counts as a publication, because it may be pushed to everyone in the room.
     func describeMember(_ id: UInt32, body: ArraySlice<UInt8>) {
         do throws(BodyRefusal) {
             let (channel, data) = try ServerAPI.decodeMemberData(body, limits: edge.protocolLimits)
@@ -208,7 +208,7 @@ extension PublishRequest {
 }
 
 extension [Publication] {
-    /// Leaves out the changes that later ones of the same key replace.
+    /// Omits changes that are superseded by a later change to the same row key.
     var coalesced: [Publication] {
         var seen: Set<ArraySlice<UInt8>> = []
         return reversed().filter { MessageBody.key(of: $0.body).map { seen.insert($0).inserted } ?? true }.reversed()

@@ -4,10 +4,10 @@ import Hubs
 import Primitives
 import Rooms
 
-/// Gives a consumer a message again that it has not acknowledged, and after the last attempt moves it to the
-/// namespace's dead-letter room. The session keeps no messages for this: it reads them from the room's history.
+/// Redelivers a message that a consumer has not acknowledged, and after the last attempt moves it to the namespace's
+/// dead-letter room. The session keeps no messages for this: it reads them from the room's history.
 extension CentrifugoSession {
-    /// Marks the numbers of these requests. The lower 32 bits tell them apart.
+    /// Tags the request numbers used for redelivery. The low 32 bits identify the request.
     static let redeliveryMark: UInt64 = 1 << 34
 
     var nextRedelivery: Instant { redeliveries.values.reduce(.distantFuture) { min($0, $1.due) } }
@@ -21,7 +21,7 @@ extension CentrifugoSession {
 
     func redeliveryRules(of membership: Membership) -> RedeliveryRules? {
         guard var rules = edge.namespaces.redelivery(membership.namespace) else { return nil }
-        // A dead letter that fails must not come back as a new one, for ever.
+        // A failed dead letter must not be dead-lettered into the same room in an endless loop.
         if RoomName(rules.deadLetterRoom) == membership.name { rules.deadLetterRoom = [] }
         return rules
     }
@@ -37,13 +37,13 @@ extension CentrifugoSession {
         change(redeliveryIn: success.room) { $0.hand(upTo: last.offset, at: edge.now, isStale: isStale) }
     }
 
-    /// A message is on its way to the consumer. Returns the attempt that it carries.
+    /// Tracks a message that is being sent to the consumer. Returns the attempt number that it carries.
     func watch(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 {
         change(redeliveryIn: room) { $0.hand(upTo: offset, at: edge.now, isStale: isStale) }
         return redeliveries[room]?.attempt(at: offset) ?? 0
     }
 
-    /// The open attempt has failed, unless it is the node that goes away. Attempts are counted when they fail and not
+    /// Counts the current attempt as failed, unless the node is draining. Attempts are counted when they fail and not
     /// when they begin, so that workers who share a cursor do not use them up by subscribing.
     func endRedelivery(in room: HubRoomID) {
         guard let ended = redeliveries.removeValue(forKey: room), !edge.isDraining else { return }
@@ -66,7 +66,7 @@ extension CentrifugoSession {
                 continue
             }
             let since = Position(epoch: epoch, offset: redelivery.settled)
-            // All open messages, so that those that have expired are given up together.
+            // Reads all unacknowledged messages, so that the expired ones can be skipped together.
             let limit = Int(clamping: redelivery.handed - redelivery.settled)
             edge.broker.history(ask(about: room), room: membership.name, since: since, limit: limit, reverse: false)
         }
@@ -90,7 +90,7 @@ extension CentrifugoSession {
         guard case .success(let page) = result, page.epoch == edge.dispatcher.rooms[room]?.epoch else {
             return change(redeliveryIn: room) { $0.postpone(at: edge.now) }
         }
-        // What retention has removed or what has expired cannot come again, and must not keep the window closed.
+        // Trimmed or expired messages cannot be redelivered, and must not block the window.
         let publication = page.publications.first { !$0.isStale(at: edge.wall) }
         let gone = min(known.handed, publication.map { $0.offset - 1 } ?? page.publications.last?.offset ?? .max)
         guard let publication, gone <= known.settled else { return giveUp(upTo: gone, membership) }
@@ -116,7 +116,8 @@ extension CentrifugoSession {
             publication: edge.dispatcher.outgoing(publication, epoch: epoch)
         )
         let owner = membership.sharesCursor ? [] : user
-        // The key is the same at any node, so that a repeat after a timeout or a reconnect writes no second letter.
+        // The idempotency key is the same on every node, so a retry after a timeout or a reconnect does not write a
+        // second dead letter.
         let consumer = membership.cursor.isEmpty ? clientID : ConsumerName.make(membership.cursor, of: owner)
         let digest = (Array(membership.name.bytes) + [0] + consumer).reduce(publication.origin(in: epoch)) {
             SplitMix64.mix($0 &+ UInt64($1))
@@ -131,7 +132,7 @@ extension CentrifugoSession {
         )
     }
 
-    /// The consumer goes on only when the letter is stored.
+    /// The consumer only advances once the dead letter is stored.
     func deadLetterWasPublished(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {
         guard let membership = membership(waitingFor: number), let known = redeliveries[membership.room] else { return }
         if case .failure(let error) = result {
@@ -142,7 +143,7 @@ extension CentrifugoSession {
         giveUp(upTo: known.settled + 1, membership)
     }
 
-    /// Acknowledges in the consumer's place, and tells it.
+    /// Acknowledges on the consumer's behalf, and notifies it.
     private func giveUp(upTo offset: UInt64, _ membership: Membership) {
         let position = Position(epoch: edge.dispatcher.rooms[membership.room]?.epoch ?? 0, offset: offset)
         do throws(RequestError) {
@@ -172,7 +173,7 @@ extension CentrifugoSession {
             return reply(id, RequestError.notSubscribed.clientError)
         }
         guard let known = redeliveries[membership.room] else {
-            return reply(id, ClientError(code: 108, message: "nothing comes again: the namespace needs ack_timeout"))
+            return reply(id, ClientError(code: 108, message: "redelivery is disabled: the namespace needs ack_timeout"))
         }
         do throws(RequestError) {
             guard case .epoch(let epoch) = position.epoch, position.offset > known.settled,

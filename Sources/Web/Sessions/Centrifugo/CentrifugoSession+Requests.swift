@@ -6,7 +6,7 @@ import Rooms
 
 /// The commands `publish`, `history` and `ack`.
 extension CentrifugoSession {
-    /// Marks the request number of a publish that has come as an `rpc` command, besides the id of the command.
+    /// Combined with the command id to tag the request number of a publish that was sent as an `rpc` command.
     static let callMark: UInt64 = 1 << 35
 
     func publish(_ id: UInt32, _ request: PublishRequest, isCall: Bool = false) {
@@ -16,7 +16,7 @@ extension CentrifugoSession {
         let room = RoomName(request.channel)
         let isKeyed = request.key != nil
         var request = request
-        // Redis mode has no place for the sender beside the payload.
+        // Redis mode cannot carry the sender outside the payload.
         if !edge.namesSenders, edge.configuration.deniesByDefault, !request.isBinary {
             request.data = PlainAttribution.correct(request.data, user: identity.user[...], room: room.bytes)
         }
@@ -39,7 +39,7 @@ extension CentrifugoSession {
     private func sender(of request: PublishRequest, in room: RoomName) -> MessageBody.Sender? {
         guard edge.namesSenders else { return nil }
         guard !identity.isGuest else {
-            // Without a sender, the message would pass for a backend's, which may name any user.
+            // Without a sender, the message would look like one from a backend, which may name any user.
             let needsOne = edge.configuration.knowsUsers && PlainAttribution.isMessage(request.data)
             return needsOne ? MessageBody.Sender(user: [], client: [], info: []) : nil
         }
@@ -50,7 +50,7 @@ extension CentrifugoSession {
         return sender
     }
 
-    /// A token for a subscription is also good for the room's history and for acknowledgements.
+    /// A subscription token also authorizes history reads and acknowledgements in its room.
     private func readRefusal(of room: RoomName) -> ClientError? {
         if memberships.contains(where: { $0.hasToken && $0.name == room }) { return nil }
         return edge.policy.readRefusal(of: room, by: identity)

@@ -4,8 +4,8 @@ import Rooms
 
 extension CentrifugoSession {
     /// Returns the rooms to which the client itself subscribes in the rest of the frame. centrifuge-js sends all its
-    /// subscribes together with the connect command. If the server gave it such a room as well, it would get every
-    /// message twice after a reconnect.
+    /// subscribes together with the connect command. If it also had a server-side subscription to such a room, it would
+    /// get every message twice after a reconnect.
     func subscriptions(in rest: ClientFrameDecoder) -> Set<RoomName> {
         var rest = rest
         var rooms: Set<RoomName> = []

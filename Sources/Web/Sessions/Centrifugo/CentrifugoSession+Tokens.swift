@@ -3,20 +3,20 @@ import ClientProtocol
 import Hubs
 import Rooms
 
-/// The tokens that a client brings while it is connected.
+/// Token refresh and subscription tokens.
 extension CentrifugoSession {
-    /// The client brings a new token for its connection.
+    /// Refreshes the connection token.
     func refresh(_ id: UInt32, _ token: ArraySlice<UInt8>) {
         do throws(TokenRefusal) {
             authenticate(try edge.authenticator.claims(of: token, of: identity.user))
         } catch {
-            // The SDK tries again before the old token has ended for good.
+            // After a temporary error, the SDK retries within the old token's grace period.
             return error.remedy == .timeout ? reply(id, error.connectError) : close(error.disconnect)
         }
-        // It may have other roles. The client is there already, so it may stay where they are full.
+        // The roles may have changed. The client is already connected, so it stays even if a new role is at its limit.
         _ = connection.takePlace(of: identity)
-        // The new token may give fewer rights. One that does not name a room again, as many backends make it, takes no
-        // right to read it.
+        // The new token may grant fewer permissions. Many backends omit the rooms from a refreshed token, so that alone
+        // does not withdraw permission to read them.
         for membership in memberships where !membership.hasToken {
             let members = membership.followsRoster ? RosterMap.room(of: membership.name, membership.map) : nil
             if edge.policy.refusal(of: members == nil ? .read : .presence, in: members ?? membership.name, by: identity)
@@ -43,7 +43,7 @@ extension CentrifugoSession {
         }
     }
 
-    /// The client brings a new token for one of its rooms.
+    /// Refreshes a subscription token.
     func refresh(_ id: UInt32, _ room: RoomName, _ token: ArraySlice<UInt8>) {
         guard let row = memberships.firstIndex(where: { $0.name == room }) else {
             return reply(id, RequestError.notSubscribed.clientError)

@@ -10,10 +10,10 @@ final class CentrifugoSession: ClientSession {
     private enum State {
         /// Only a connect command is accepted, until the deadline.
         case new(deadline: Instant)
-        /// The connect command was refused. The client may send another one until the deadline. What else comes was
-        /// sent together with the first.
+        /// The connect command was refused. The client may send another one until the deadline. Other commands were
+        /// pipelined with the refused one, and are ignored.
         case refused(deadline: Instant)
-        /// The edge's authority is asked who the client is.
+        /// Waiting for the authorizer to identify the client.
         case asking(deadline: Instant)
         /// The rooms of the connect command are being joined.
         case connecting(Connecting)
@@ -30,35 +30,34 @@ final class CentrifugoSession: ClientSession {
         }
 
         var id: UInt32
-        /// When the reply is sent at the latest. SDKs wait 5 s, and that includes the subscribes behind the connect
-        /// command.
+        /// The deadline for the reply. SDKs wait 5 s, including for the subscribes that follow the connect command.
         var deadline: Instant
         /// A room's index is part of its request's number.
         var rooms: [Room] = []
         /// The client has sent its token in the connect command, so its SDK can get another one.
         var canRefresh = false
-        /// What a backend wants the client to know.
+        /// The backend's data for the connect reply.
         var data: [UInt8] = []
         /// Gaps after the positions in the command. They are sent after the reply, which must be the first message.
         var gaps: [(gap: Gap, room: RoomName, epoch: UInt64)] = []
     }
 
-    /// Marks the request numbers of the connect command's rooms, which contain the room's index. Any other request has
+    /// Tags the request numbers of the connect command's rooms, which contain the room's index. Any other request has
     /// the id of its command as its number.
     private static let connectMark: UInt64 = 1 << 32
 
     private var state: State
     /// The connection's id, which others see in its publications.
     private(set) lazy var clientID = edge.clientIDs.random()
-    /// Some room's publications say more of this client than its name.
+    /// Some membership has per-room info to attach to the client's publications.
     var hasRoomInfo = false
-    /// The request for the WebSocket, if the edge's authority may have to say who the client is.
+    /// The upgrade request, kept if the authorizer may still have to identify the client.
     var request: HTTPRequestHead?
-    /// Why the token in that request, such as a cookie, does not count any more.
+    /// Why the token in that request, such as a cookie, is no longer valid.
     var outdated: TokenRefusal?
-    /// What a backend has given the client with the WebSocket already.
+    /// Data for the connect reply that was already known at the upgrade.
     var greeting: [UInt8] = []
-    /// For subscriptions with acknowledgements, in namespaces with a time limit for these.
+    /// For subscriptions with acknowledgements, in namespaces with `ack_timeout`.
     var redeliveries: [HubRoomID: Redelivery] = [:]
     private var connects = 0
     private static let connectsMax = 3
@@ -102,7 +101,7 @@ final class CentrifugoSession: ClientSession {
     }
 
     override var isBusy: Bool {
-        // Rooms that the server chose are not waited for, because their owners may be away for long.
+        // Server-side subscriptions do not count, because their owners may be unavailable for a long time.
         isConnecting || memberships.contains { $0.pending != nil && !$0.isServerSide }
     }
 
@@ -200,7 +199,7 @@ final class CentrifugoSession: ClientSession {
         case .new(let end), .refused(let end): deadline = end
         case .asking, .connecting, .connected: return close(.badRequest)
         }
-        // Each may ask the backend.
+        // Attempts are limited, because each may call the backend.
         connects += 1
         guard connects <= CentrifugoSession.connectsMax else { return close(.tooManyRequests) }
         if request.token.isEmpty, let authorizer = edge.authorizer, let head = self.request {
@@ -211,7 +210,7 @@ final class CentrifugoSession: ClientSession {
             }
         }
         if request.token.isEmpty, !identity.isAuthenticated, let outdated {
-            // The page may have a new cookie when it comes again.
+            // The page may have a new cookie when it reconnects.
             return close(outdated.disconnect)
         }
         do throws(TokenRefusal) {
@@ -234,7 +233,7 @@ final class CentrifugoSession: ClientSession {
         greeting = []
     }
 
-    /// It is known who the client is. Joins the rooms that the server gives it.
+    /// Joins the server-side rooms, once the client is identified.
     private func welcome(
         _ id: UInt32,
         _ request: ConnectRequest,
@@ -243,15 +242,15 @@ final class CentrifugoSession: ClientSession {
     ) {
         self.request = nil
         guard connection.takePlace(of: identity) else {
-            // SDKs try again after this code. The user's last connection may be broken, and only seem to be there.
+            // SDKs retry after this code. A dead connection of the user may still be counted.
             return close(Disconnect(code: 3013, reason: "this user or its role has too many connections"))
         }
         arrive()
         var connecting = Connecting(id: id, deadline: edge.now + .seconds(1))
         connecting.canRefresh = !request.token.isEmpty
         connecting.data = data
-        // The client only names positions. A room that the server no longer gives it is left out of the reply, and the
-        // SDK then forgets it.
+        // The client only supplies positions. A room that is no longer among its server-side rooms is left out of the
+        // reply, and the SDK then forgets it.
         let asked = subscriptions(in: rest)
         for name in edge.policy.serverRooms(of: identity) where !asked.contains(name) {
             connecting.rooms.append(
@@ -269,7 +268,7 @@ final class CentrifugoSession: ClientSession {
         edge.timers.arm(connection, at: connecting.deadline)
     }
 
-    /// The edge's authority has answered.
+    /// Handles the authorizer's response.
     private func identified(
         _ answer: Result<TokenClaims, ConnectRefusal>,
         _ id: UInt32,
@@ -318,7 +317,7 @@ final class CentrifugoSession: ClientSession {
         send { ReplyEncoder.appendConnect(id: connecting.id, result, as: format, to: &$0) }
         for room in connecting.rooms { dataWasSent(of: room.name) }
         for missed in connecting.gaps { send(missed.gap, missed.room.bytes, epoch: missed.epoch) }
-        // This closes the session if the reply found no room in the queue.
+        // This closes the session if the reply did not fit into the queue.
         release()
         guard !hasEnded else { return }
         for room in connecting.rooms { appear(in: room.name) }
@@ -487,7 +486,7 @@ final class CentrifugoSession: ClientSession {
             }
             fill(&answer, from: &rest, room: success.room)
             if membership.map == .keys {
-                // The SDK only hands over the table that it has read if it has not recovered.
+                // The SDK only passes the table that it has read to the application if `recovered` is false.
                 (answer.recovered, answer.wasRecovering) = (membership.recovers, membership.recovers)
                 answer.map = MapResult(.keys, .live)
             }
@@ -586,7 +585,7 @@ final class CentrifugoSession: ClientSession {
         send { PushEncoder.appendUnsubscribe(channel: membership.name.bytes, .insufficientState, as: format, to: &$0) }
     }
 
-    // MARK: Calls of backends
+    // MARK: Backend calls
 
     /// Returns whether pushes may be sent. A connect reply that waits for owners is sent first.
     private func completeConnect() -> Bool {
@@ -637,7 +636,7 @@ final class CentrifugoSession: ClientSession {
         PushEncoder.appendDropped(channel: room, count: count, reason: "slow", as: format, to: &out)
     }
 
-    // MARK: Answers of the broker
+    // MARK: Broker replies
 
     override func published(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {
         if number & CentrifugoSession.redeliveryMark != 0 { return deadLetterWasPublished(number, result) }

@@ -1,8 +1,8 @@
 import ClientProtocol
 import Rooms
 
-/// The page that was sent last, in each format that it was needed in. Clients that ask for the same page are answered
-/// one after the other, so a crowd shares one encoding.
+/// Caches the encodings of the most recently sent page. Requests for the same page are answered consecutively, so they
+/// all share one encoding per format.
 struct EncodedPages {
     private enum Page: Equatable {
         case table(TablePage, MapRequest.Kind)
@@ -32,7 +32,7 @@ struct EncodedPages {
 
     private mutating func shared(_ page: Page, _ format: ClientFormat, encode: () -> [UInt8]) -> [UInt8] {
         if page != last { encodings = [:] }
-        // Comparing with the very same rows next time takes no time.
+        // Stored even if equal, because comparing arrays that share storage is O(1).
         last = page
         let bytes = encodings[format] ?? encode()
         encodings[format] = bytes

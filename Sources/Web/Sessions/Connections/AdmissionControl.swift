@@ -4,7 +4,8 @@ import WebSocket
 
 /// Decides whether a new connection is served, redirected or refused, and counts connections against the node's limits.
 final class AdmissionControl {
-    /// The most connections of the node that are kept open only to tell their clients why they are refused.
+    /// The maximum number of connections of the node that are kept open only to tell their clients why they are
+    /// refused.
     private static let refusedMax = 256
 
     private let context: EdgeContext
@@ -12,13 +13,13 @@ final class AdmissionControl {
     private(set) var isDraining = false
     /// The node is stopping, so there are no new connections.
     private var isStopping = false
-    /// The other nodes with room, as far as this node knows.
+    /// The other nodes with spare capacity, as far as this node knows.
     var redirectTargets = RedirectTargets()
     /// The number of connections that were only accepted to refuse their requests.
     private var refused: ShardCount
     /// The number of all other connections.
     private var admitted: ShardCount
-    /// When the allowance for new WebSockets is full again, if the shard is on its own.
+    /// The state of the upgrade rate limit, if it is not shared with other shards.
     private var upgradesFullAt: UInt64 = 0
 
     init(context: EdgeContext) {
@@ -43,7 +44,7 @@ final class AdmissionControl {
         if admission == .refused, isLast || !refused.increment(upTo: AdmissionControl.refusedMax) {
             context.metrics.refusedByStatus[HTTPStatus.serviceUnavailable.rawValue, default: 0] += 1
             if !isDraining {
-                context.recordRefusal(.limit, "the node has no room for connections", client: stream.peerAddress)
+                context.recordRefusal(.limit, "the node has no capacity for more connections", client: stream.peerAddress)
             }
             return nil
         }

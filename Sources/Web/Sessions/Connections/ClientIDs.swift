@@ -13,7 +13,7 @@ final class ClientIDs {
     /// Returns 128 random bits in the form of a UUID (RFC 9562, version 4).
     func random() -> [UInt8] { ClientIDs.uuid(context.loop.randomNumber(), context.loop.randomNumber()) }
 
-    /// Returns an id that is the same each time, for a connection that does not keep one.
+    /// Derives a stable id from the session id, for a connection that does not store one.
     func derived(from session: SessionID) -> [UInt8] {
         let number = UInt64(session.slot) << 32 | UInt64(session.generation)
         return ClientIDs.uuid(SplitMix64.mix(seed.high ^ number), SplitMix64.mix(seed.low ^ number))

@@ -27,7 +27,7 @@ final class ConnectionTimers {
         lastTick = now
         let isCatchingUp = now < catchUpEnd
         wheel.advance(to: now, due: &due)
-        // Thousands of tokens or pongs may be overdue at once. The rest of them waits for the next tick.
+        // Thousands of tokens or pongs may be overdue at once. Those beyond the limit wait for the next tick.
         let fewestSessions = context.metrics.activeSessions - ConnectionTimers.timeoutsPerTick
         var checked = 0
         for entry in due {
@@ -44,7 +44,7 @@ final class ConnectionTimers {
     /// Makes the wheel check the connection at the deadline, or earlier.
     func arm(_ connection: ClientConnection, at deadline: Instant) {
         guard deadline < .distantFuture else { return }
-        // The wheel does not reach further. The connection then says how long it still has.
+        // The wheel's range is limited. A later deadline is armed again when this check fires.
         let check = min(deadline, context.now + ConnectionTimers.longestWait)
         guard check < connection.armed else { return }
         connection.armed = check

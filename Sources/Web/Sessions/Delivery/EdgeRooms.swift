@@ -31,7 +31,7 @@ struct EdgeRooms {
     }
 }
 
-/// Generates the ids of messages. Every message needs one, also those of unstored rooms, which have no offsets.
+/// Generates the ids of messages. Every message needs one, including those of unstored rooms, which have no offsets.
 struct MessageIDs {
     private let prefix: [UInt8]
     private var next: UInt64 = 1
@@ -68,11 +68,11 @@ struct EncodedPublication {
     let record: RoomRecord
     let publication: Publication
     let id: [UInt8]
-    /// Not 0 if the message comes again. Set it before a frame is made.
+    /// Non-zero for a redelivery. Set it before encoding a frame.
     var attempt: UInt64 = 0
-    /// The message is larger than all that may wait for a connection. Clients get a notice in its place.
+    /// The message exceeds a connection's entire write limit. Clients get a notice instead.
     let isSkipped: Bool
-    /// While a room's class changes, its messages may be of both kinds.
+    /// While a room's delivery class is changing, it may carry both stored and unstored messages.
     private var isStored: Bool { record.isStored && publication.offset > 0 }
     /// Nil if nothing is compressed.
     private let deflater: MessageDeflater?
@@ -98,7 +98,7 @@ struct EncodedPublication {
         self.id = id
     }
 
-    /// A table that lacks a change would stay wrong.
+    /// Changes to a keyed room are never skipped, because the client's table would stay wrong.
     private static func isSkippable(_ publication: Publication, above limit: Int) -> Bool {
         let body = decode(publication)
         return body.payload.count > limit && body.key == nil

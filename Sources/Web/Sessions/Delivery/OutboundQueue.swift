@@ -4,7 +4,7 @@ import Hubs
 /// The frames of one connection that cannot be written yet. It only exists while the connection is congested.
 ///
 /// Frames are sent by rank, and in order of arrival within a rank. This keeps the order of each room, because a room
-/// has one rank. The queue has no limit itself: its owner checks the size, and makes room with `dropBestEffort` and
+/// has one rank. The queue has no limit itself: its owner checks the size, and frees space with `dropBestEffort` and
 /// `evictRoom`.
 final class OutboundQueue {
     private struct Waiting {

@@ -46,7 +46,7 @@ final class PublicationDispatcher {
 
     // MARK: Rooms
 
-    /// Notes a room that a session has joined, under the broker's number for it.
+    /// Registers a room that a session has joined, under the hub's id for it.
     func register(_ room: HubRoomID, name: RoomName, epoch: UInt64, isStored: Bool) {
         let policy = context.broker.policy(of: room)
         if let known = rooms[room], known.epoch == epoch, RoomName(known.name) == name { return }
@@ -72,7 +72,7 @@ final class PublicationDispatcher {
         return rooms[room]!
     }
 
-    /// Does nothing unless the room's namespace asks for it.
+    /// Updates the room's delivery statistics, if its namespace enables them.
     func count(in room: HubRoomID, _ change: (inout DeliveryCounts) -> Void) {
         guard let record = rooms[room], record.countsDeliveries else { return }
         reports.count(in: RoomName(record.name), change)
@@ -152,7 +152,7 @@ final class PublicationDispatcher {
             if let frame = lastDelivered?.frame(as: session.form) { session.enqueue(frame) }
             return
         }
-        // A consumer that acknowledges must lose nothing, and its window bounds what waits for it.
+        // A consumer that acknowledges must lose nothing, and its window bounds its queue.
         let isConsumer = session.memberships.contains { $0.room == room && $0.ackWindow != nil }
         var encoded = encode(publication, room, record, maySkip: !isConsumer)
         if encoded.isSkipped { context.metrics.drop(record.deliveryClass, .size) }

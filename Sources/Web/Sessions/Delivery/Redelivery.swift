@@ -6,7 +6,7 @@ package struct RedeliveryRules: Sendable, Equatable {
     /// How long the consumer has for the first attempt.
     package var timeout: Interval
     package var attempts: Int
-    /// The room that gets the message after the last attempt. Empty: there is no last attempt.
+    /// The room that gets the message after the last attempt. If empty, attempts are unlimited.
     package var deadLetterRoom: [UInt8]
 
     package init(timeout: Interval, attempts: Int, deadLetterRoom: [UInt8]) {
@@ -18,45 +18,45 @@ package struct RedeliveryRules: Sendable, Equatable {
     var lastAttempt: Int { deadLetterRoom.isEmpty ? .max : attempts }
 }
 
-/// Watches the first message that a consumer has not acknowledged in one room.
+/// Tracks the first message that a consumer has not acknowledged in one room.
 ///
 /// Only the first one has a deadline. Acknowledgements are cumulative, so a consumer that is stuck at message 5 cannot
-/// acknowledge 6 and 7, however well they went. Their time begins when 5 is settled.
+/// acknowledge 6 and 7, even if it has processed them. Their timeout starts when 5 is settled.
 struct Redelivery {
     private static let longestFactor: UInt64 = 16
 
     let rules: RedeliveryRules
     /// All messages up to this offset are acknowledged or given up.
     private(set) var settled: UInt64
-    /// The last message that the consumer was given.
+    /// The offset of the last message sent to the consumer.
     private(set) var handed: UInt64
-    /// How often it has been given the first open message.
+    /// How many times the first unacknowledged message has been sent.
     private(set) var attempts = 1
-    /// What the consumer has said of the last attempt. Nil if it was silent.
+    /// The reason in the consumer's `nack` of the last attempt. Nil if it did not respond.
     private(set) var complaint: [UInt8]?
-    /// The last attempt was made in a former subscription of the consumer.
+    /// The last attempt was made in an earlier subscription of the consumer.
     private(set) var hasDisconnected = false
     private(set) var due = Instant.distantFuture
-    /// The number of the request to the broker that is about the first open message.
+    /// The number of the pending broker request about the first unacknowledged message.
     private(set) var request: UInt64?
 
-    /// - Parameter failed: how often former subscriptions have failed to process the message after `offset`.
+    /// - Parameter failed: how often earlier subscriptions have failed to process the message after `offset`.
     init(_ rules: RedeliveryRules, after offset: UInt64, failed: Int = 0) {
         self.rules = rules
         (settled, handed, attempts) = (offset, offset, failed + 1)
-        // The hub withholds such a message, so its dead letter is due at once.
+        // The hub withholds such a message, so its dead letter is due immediately.
         if failed >= rules.lastAttempt { (handed, attempts, due, hasDisconnected) = (offset + 1, failed, .zero, true) }
     }
 
     var isExhausted: Bool { attempts >= rules.lastAttempt }
 
-    /// What to store if the current attempt fails. Nil if no message is open.
+    /// What to store if the current attempt fails. Nil if everything is acknowledged.
     var failures: FailedAttempts? { handed > settled ? FailedAttempts(attempts, at: settled + 1) : nil }
 
-    /// The number that a message carries: 0 unless it comes again.
+    /// The attempt number that a message carries: 0 unless it is a redelivery.
     func attempt(at offset: UInt64) -> UInt64 { offset == settled + 1 && attempts > 1 ? UInt64(attempts) : 0 }
 
-    /// Doubles with each attempt, so that a consumer whose database is down is not asked all the time.
+    /// Doubles with each attempt, so that a consumer whose database is down is not flooded with retries.
     private var backoff: Interval { rules.timeout * min(1 << UInt64(min(attempts - 1, 8)), Redelivery.longestFactor) }
 
     /// - Parameter isStale: the first of these messages has expired. It is not sent, so nobody will acknowledge it.
@@ -71,7 +71,7 @@ struct Redelivery {
         due = handed > settled ? now + backoff : .distantFuture
     }
 
-    /// The consumer says that the first open message has failed. It comes again after a tenth of the time.
+    /// Handles a `nack` of the first unacknowledged message, which is redelivered after a tenth of the backoff.
     mutating func refuse(because reason: [UInt8], at now: Instant) {
         guard request == nil else { return }
         complaint = reason

@@ -4,9 +4,9 @@ import Hubs
 import Primitives
 import Rooms
 
-/// A message of a room on its way to somebody outside.
+/// A message that is being forwarded to an external receiver.
 package struct ForwardedEvent: Sendable {
-    /// Tells the message from all others of its room.
+    /// Unique within the room.
     package let id: [UInt8]
     package let offset: UInt64
     package let timestamp: Timestamp
@@ -14,24 +14,25 @@ package struct ForwardedEvent: Sendable {
     package let json: [UInt8]
 }
 
-/// Somebody who is given a room's messages, such as a webhook. Confined to the edge's thread.
+/// An external receiver of a room's messages, such as a webhook. Confined to the edge's thread.
 package protocol EventReceiver: AnyObject {
-    /// `done` is called once, with nil if all events were taken and otherwise with the reason.
+    /// `done` is called once, with nil if all events were accepted and otherwise with the reason.
     func send(_ events: [ForwardedEvent], _ done: @escaping (String?) -> Void)
 }
 
-/// Gives the messages of a stored room to a receiver, in order and at least once.
+/// Forwards the messages of a stored room to a receiver, in order and at least once.
 ///
-/// It is a named consumer of the room, like any client. Every node has one, but only that at the room's owner works,
-/// and the next owner's goes on from the cursor. What the receiver does not take in all attempts becomes a key of the
-/// forwarder's *letter room*. A message without a key in that room asks for these letters to be sent again.
+/// It is a named consumer of the room, like any client. Every node has a forwarder, but only the one on the room's
+/// owner is active, and after a failover the next one resumes from the cursor. A message that fails all attempts
+/// becomes a row in the forwarder's dead-letter room. Publishing a message without a row key to that room triggers a
+/// retry of the dead letters.
 package final class RoomForwarder {
     package struct Settings: Sendable {
         package let name: String
         package let room: RoomName
         /// If there are any, only messages whose member `event` is one of these are sent.
         package let events: [String]
-        /// Nil: a message is repeated until it is taken, and there is no letter room.
+        /// If nil, a message is retried until it is accepted, and there is no dead-letter room.
         package let attempts: Int?
         /// Bytes of unsent messages that the room keeps even beyond its retention.
         package var backlogLimit: UInt64 = 0
@@ -46,9 +47,9 @@ package final class RoomForwarder {
 
     /// A request to send the dead letters again.
     private struct Retry {
-        /// Its offset in the letter room. Later letters are left alone.
+        /// Its offset in the dead-letter room. Later dead letters are not retried.
         let offset: UInt64
-        /// The key of the last letter that was tried.
+        /// The row key of the last dead letter that was retried.
         var after: [UInt8] = []
     }
 
@@ -82,17 +83,17 @@ package final class RoomForwarder {
     private var missed: UInt64 = 0
     private var retries: Deque<Retry> = []
     private var lastLetter: UInt64 = 0
-    /// The receiver or the broker has a request. There is one at a time, so that nothing overtakes.
+    /// A request to the receiver or the broker is in flight. There is only one at a time, to preserve order.
     private var isBusy = false
-    /// How often the first open message has failed.
+    /// How often the first unacknowledged message has failed.
     private var failures = 0
-    /// The messages up to this offset have failed together. They go one by one, to find the one that is refused.
+    /// The messages up to this offset failed as a batch. They are retried one by one to isolate the bad one.
     private var suspectsUpTo: UInt64 = 0
     private var nextAttempt = Instant.zero
     private var nextLetterRead = Instant.zero
     private var nextRenewal = Instant.zero
     private var backlogBytes = 0
-    /// Letters and messages take turns, or a busy room would keep the letters waiting for ever.
+    /// Dead letters alternate with new messages, so that a busy room cannot starve them.
     private var isLettersTurn = false
 
     package init(
@@ -118,7 +119,7 @@ package final class RoomForwarder {
     /// Clients cannot name this cursor, because theirs have either no user or one that is not empty.
     package var consumer: [UInt8] { Array("webhook \(settings.name)".utf8) + [ConsumerName.separator] }
 
-    /// Takes the current backlog for the metrics, and returns whether it deserves a warning.
+    /// Records the current backlog in the metrics, and returns whether it deserves a warning.
     package func note(_ backlog: ConsumerBacklog) -> Bool {
         edge.metrics.forwardBacklogBytes += Int(backlog.bytes) - backlogBytes
         backlogBytes = Int(backlog.bytes)
@@ -162,7 +163,7 @@ package final class RoomForwarder {
 
     // MARK: The broker
 
-    /// Takes those of the shard's directives that are for this forwarder.
+    /// Handles the directives that are addressed to this forwarder, and ignores the rest.
     package func handle(_ directives: [EdgeDirective]) {
         for directive in directives {
             guard let session else { return }
@@ -215,7 +216,7 @@ package final class RoomForwarder {
             let outgoing = edge.dispatcher.outgoing(publication, epoch: source.epoch)
             let isWanted = isWanted(outgoing)
             guard isWanted, !publication.isStale(at: edge.wall) else {
-                if isWanted { miss(1, "their time to live had ended") }
+                if isWanted { miss(1, "they had expired") }
                 open.append((publication.offset, nil))
                 continue
             }
@@ -316,7 +317,7 @@ package final class RoomForwarder {
         var tags = Array(#"{"attempts":"\#(failures)","reason":"#.utf8)
         JSONWriter.append(text: reason, to: &tags)
         var letter = MessageBody(payload: event.json[...], tags: (tags + [UInt8(ascii: "}")])[...])
-        // Keys sort as the messages were published. A letter that a former owner has written is not written again.
+        // Row keys sort in publish order. A dead letter that a previous owner has written is not written again.
         let (time, offset) = (String(event.timestamp), String(event.offset))
         let key = Array("\(time)-\(String(repeating: "0", count: 20 - offset.count))\(offset)".utf8)
         letter.key = key
@@ -333,7 +334,7 @@ package final class RoomForwarder {
         settle(upTo: open.first?.offset)
     }
 
-    /// Each letter gets one more attempt, and stays if that fails.
+    /// Each dead letter gets one more attempt, and is kept if that fails.
     private func letterWasRead(_ result: Result<ChannelReply, RequestError>) {
         isBusy = false
         guard let session, case .success(.table(let page)) = result, let retry = retries.first else {
@@ -358,7 +359,7 @@ package final class RoomForwarder {
         }
     }
 
-    /// A request stays open until it is carried out, so that the next owner finds it.
+    /// A retry request stays unacknowledged until it is complete, so that it survives a failover.
     private func acknowledgeLetters() {
         acknowledge(.letters, letterRoom, upTo: retries.first.map { $0.offset - 1 } ?? lastLetter)
     }

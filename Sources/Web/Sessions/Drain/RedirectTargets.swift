@@ -1,5 +1,5 @@
-/// The other nodes with room for clients, as far as this node knows. Clients are sent there when this node has no room.
-/// The node keeps the list up to date, and it is empty while nothing is known.
+/// The other nodes with spare capacity, to which this node redirects clients when it has none. The node keeps the list
+/// up to date. It is empty until load reports arrive.
 package struct RedirectTargets: Equatable, Sendable {
     package struct Target: Equatable, Sendable {
         package var name: String
@@ -18,7 +18,7 @@ package struct RedirectTargets: Equatable, Sendable {
     private let targets: [Target]
     private let total: UInt64
 
-    /// Nodes without room are ignored.
+    /// Nodes without spare capacity are ignored.
     package init(_ targets: [Target] = []) {
         self.targets = targets.filter { $0.free > 0 }
         total = self.targets.reduce(0) { $0 + UInt64($1.free) }
@@ -26,9 +26,10 @@ package struct RedirectTargets: Equatable, Sendable {
 
     package var isEmpty: Bool { targets.isEmpty }
 
-    /// Returns a node with room, or nil if there is none. It draws two candidates at random, weighted by their room,
-    /// and takes the one with more. If everybody chose the emptiest node, it would be overloaded next, because load
-    /// reports are always a little old (Mitzenmacher, The Power of Two Choices in Randomized Load Balancing, 2001).
+    /// Returns a node with spare capacity, or nil if there is none. It draws two candidates at random, weighted by
+    /// their spare capacity, and takes the one with more. If everybody chose the emptiest node, it would be overloaded
+    /// next, because load reports are always a little old (Mitzenmacher, The Power of Two Choices in Randomized Load
+    /// Balancing, 2001).
     package func choose(_ first: UInt64, _ second: UInt64) -> Target? {
         guard let one = candidate(first), let other = candidate(second) else { return nil }
         return other.free > one.free ? other : one

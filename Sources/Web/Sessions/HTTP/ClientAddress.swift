@@ -2,8 +2,8 @@ import Primitives
 
 /// Finds the addresses of clients behind proxies.
 package enum ClientAddress {
-    /// Returns the last address on the way from the client that no proxy has, or nil if there are only proxies. Clients
-    /// can write what they want into the header, but each proxy appends the address that it sees.
+    /// Returns the nearest hop that is not a trusted proxy, or nil if all are. Clients can forge the start of the
+    /// header, but each proxy appends the address that it sees.
     ///
     /// - Parameters:
     ///   - peer: the address at the other end of the connection.

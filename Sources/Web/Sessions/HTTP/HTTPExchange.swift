@@ -25,7 +25,7 @@ final class HTTPExchange {
     private unowned let connection: ClientConnection
     private let edge: ClientEdge
     private var phase = Phase.head(isFirst: true, isResting: false)
-    /// Why the token of the upgrade does not count any more. Its client may bring another one.
+    /// Why the token in the upgrade request is no longer valid. The client may still send a new one.
     private var outdated: TokenRefusal?
     private var parser: HTTPRequestParser
     /// When the current request, or the pause between two requests, must be over.
@@ -122,7 +122,7 @@ final class HTTPExchange {
         self.head = head
         let isCentrifugo = head.isPath(HTTPExchange.centrifugoPath)
         let isUpgrade = isCentrifugo || head.isPath(HTTPExchange.plainPath)
-        // Comes first, so that one address cannot use up the node's rate, or keep it busy with tokens.
+        // Checked first, so that one address cannot exhaust the node's rate limit or keep it busy verifying tokens.
         if isUpgrade, edge.configuration.addressQuota?.takeUpgrade(from: clientAddress(head), at: edge.now) == false {
             return refuseSurplus("this address connects too often")
         }
@@ -141,9 +141,9 @@ final class HTTPExchange {
             let origin = head.fields.text("origin") ?? "this origin"
             return refuse(
                 .forbidden,
-                "this origin is not allowed: auth.origins does not have it",
+                "this origin is not allowed: auth.origins does not list it",
                 as: .origin,
-                because: "auth.origins does not have \(origin.prefix(255)), from where its page comes"
+                because: "auth.origins does not list \(origin.prefix(255)), the origin of its page"
             )
         }
         if head.method == .options { return answerOptions(head) }
@@ -151,7 +151,7 @@ final class HTTPExchange {
         method = HTTPExchange.method(of: head)
         guard method != nil || head.isPath(HTTPExchange.apiPath) else {
             let paths = HTTPExchange.apiPaths.map(\.path).joined(separator: ", ")
-            return refuse(.notFound, "no such address: there are /connection/websocket, /ws and POST \(paths)")
+            return refuse(.notFound, "no such path: the endpoints are /connection/websocket, /ws and POST \(paths)")
         }
         beginCall(head)
     }
@@ -171,8 +171,8 @@ final class HTTPExchange {
         return true
     }
 
-    /// Returns the methods of an address. Browsers ask for them before they send JSON (CORS), and load balancers use
-    /// `OPTIONS /` as a health check.
+    /// Responds with the methods that a path allows. Browsers ask for them before they send JSON (CORS), and load
+    /// balancers use `OPTIONS /` as a health check.
     private func answerOptions(_ head: HTTPRequestHead) {
         let methods: String
         if HTTPExchange.method(of: head) != nil || head.isPath(HTTPExchange.apiPath) {
@@ -182,7 +182,7 @@ final class HTTPExchange {
         } else if head.isPath("*") || head.isPath("/") {
             methods = "GET, HEAD, POST, OPTIONS"
         } else {
-            return refuse(.notFound, "no such address")
+            return refuse(.notFound, "no such path")
         }
         var headers = [(name: "Allow", value: methods)]
         if responseForm.origin != nil, head.fields.first("access-control-request-method") != nil {
@@ -224,7 +224,8 @@ final class HTTPExchange {
                 : "a valid key is needed, in X-API-Key or as Authorization: apikey"
             return refuse(.unauthorized, reason, headers: [("WWW-Authenticate", "apikey")], as: .credentials)
         }
-        // A balancer on this machine that blocks `/api/` lets `/api` through, and everybody would be on loopback.
+        // A local load balancer that blocks `/api/` still forwards `/api`, and all its clients appear to come from
+        // loopback.
         guard method != nil || isTrusted else {
             return refuse(.unauthorized, "/api needs auth.api_key; without it, use /api/publish", as: .credentials)
         }
@@ -336,8 +337,8 @@ final class HTTPExchange {
     /// Refuses a request, and closes the connection after the response.
     ///
     /// - Parameters:
-    ///   - refusal: what kind of refusal it is for the operator. Nil: an ordinary event.
-    ///   - cause: the reason in words for the operator. Nil: as for the client.
+    ///   - refusal: the category for logs and metrics. Nil for a normal event, which is not logged.
+    ///   - cause: the explanation for the log. Defaults to `reason`.
     func refuse(
         _ status: HTTPStatus,
         _ reason: String,
@@ -379,8 +380,8 @@ final class HTTPExchange {
         )
     }
 
-    /// Sends the client to another node. Centrifugo clients get a WebSocket that is closed at once, with a code that
-    /// makes them reconnect.
+    /// Sends the client to another node. Centrifugo clients get a WebSocket that is closed immediately, with a code
+    /// that makes them reconnect.
     private func redirect(_ head: HTTPRequestHead, to target: RedirectTargets.Target) {
         edge.metrics.redirects += 1
         if head.isPath(HTTPExchange.centrifugoPath) { return upgrade(head, only: .forceReconnect) }
@@ -392,7 +393,7 @@ final class HTTPExchange {
         if let query = head.rawQuery { location += "?" + String(decoding: query, as: UTF8.self) }
         refuse(
             .temporaryRedirect,
-            "\(target.name) has room",
+            "\(target.name) has capacity",
             headers: [("Location", location), ("Retry-After", "1")],
             as: nil
         )
@@ -417,7 +418,7 @@ final class HTTPExchange {
         head = nil
         write(out)
         connection.stream.flush()
-        // The connection must not be closed at once: a client that is still sending would not get the response.
+        // The connection must not be closed immediately: a client that is still sending would not get the response.
         guard keepAlive else { return connection.end(waitsForPeer: true) }
         // The pause between two requests may be longer than a request.
         phase = .head(isFirst: false, isResting: true)
@@ -435,8 +436,8 @@ final class HTTPExchange {
 
     // MARK: Upgrade
 
-    /// Accepts or refuses a WebSocket. With `farewell`, the WebSocket is accepted and closed at once. `known` is what
-    /// the edge's authority says of the client.
+    /// Accepts or refuses a WebSocket. With `farewell`, the WebSocket is accepted and closed immediately. `known` holds
+    /// the claims that the authorizer returned.
     private func upgrade(_ head: HTTPRequestHead, only farewell: Disconnect? = nil, as known: TokenClaims? = nil) {
         let request: UpgradeRequest
         do throws(HandshakeRefusal) {
@@ -470,7 +471,7 @@ final class HTTPExchange {
         let token: ArraySlice<UInt8>?
         do throws(HTTPError) {
             token = hasTokens ? try self.token(head, request) : nil
-            // If somebody says who clients are, their own word does not count.
+            // With authentication configured, the name that a client claims is ignored.
             user = configuration.knowsUsers ? [] : try head.queryValue("user") ?? []
             room = isPlain ? try head.queryValue("room") ?? [] : []
         } catch {
@@ -478,10 +479,10 @@ final class HTTPExchange {
         }
         guard isName(user, limit: configuration.roomNameBytes - 1), isName(room, limit: configuration.roomNameBytes)
         else {
-            return refuse(.badRequest, "user and room are names without control characters")
+            return refuse(.badRequest, "user and room must be names without control characters")
         }
         var claims = token == nil && farewell == nil ? known ?? proxied(head) : nil
-        // SDKs say more of their client, and perhaps show a token, in their connect command.
+        // SDKs send more details, and possibly a token, in their connect command.
         let mustShow = isPlain || configuration.needsTokenAtUpgrade
         if claims == nil, token == nil, farewell == nil, mustShow, let authorizer = edge.authorizer {
             return ask(authorizer, head)
@@ -498,7 +499,7 @@ final class HTTPExchange {
                 return refuseSurplus("this address has too many connections")
             }
             let identity = claims.map(Identity.init) ?? Identity(user: user)
-            // An SDK without a token may still bring one.
+            // An SDK without a token may still send one later.
             let mayChange = !isPlain && claims == nil && user.isEmpty
             guard mayChange || connection.takePlace(of: identity) else {
                 return refuseSurplus("this user or its role has too many connections", user: identity.user)
@@ -542,7 +543,7 @@ final class HTTPExchange {
         }
     }
 
-    /// Asks the edge's authority who the client of `/ws` is, and accepts or refuses the WebSocket afterwards.
+    /// Has the authorizer identify the client, then accepts or refuses the WebSocket.
     private func ask(_ authorizer: any ClientAuthorizer, _ head: HTTPRequestHead) {
         phase = .answering
         let client = UnknownClient(id: edge.clientIDs.random(), head: head)
@@ -550,7 +551,7 @@ final class HTTPExchange {
             guard let self, !isOver else { return }
             let connection = connection
             switch answer {
-            // The drain has begun meanwhile, and has not seen this client.
+            // A drain started in the meantime, and would miss this client.
             case .success where edge.isDraining: refuseAdmission()
             case .success(let claims): upgrade(head, as: claims)
             case .failure(let refusal):
@@ -582,12 +583,12 @@ final class HTTPExchange {
         return claims
     }
 
-    /// Returns what the token of an upgrade says of the client. Nil if the client needs none.
+    /// Returns the claims of the token in an upgrade request. Nil if the client can proceed without one.
     ///
-    /// - Parameter mayFollow: the client's protocol has a later place for a token.
+    /// - Parameter mayFollow: the protocol lets the client send a token after the upgrade.
     private func claims(of token: ArraySlice<UInt8>?, mayFollow: Bool) throws(TokenRefusal) -> TokenClaims? {
         let configuration = edge.configuration
-        // A backend says later who a client of an SDK is.
+        // An authorizer can still identify an SDK client later.
         let isNeeded =
             mayFollow
             ? configuration.needsTokenAtUpgrade && edge.authorizer == nil
@@ -612,11 +613,11 @@ final class HTTPExchange {
         refuse(.unauthorized, reason, headers: [("WWW-Authenticate", "Bearer")], as: .credentials)
     }
 
-    /// The beginning of a subprotocol that is a token.
+    /// The prefix of a subprotocol that carries a token.
     private static let tokenMark = "token."
 
     /// Returns the token in the request. Programs send it in `Authorization`. Browsers cannot do this for a WebSocket,
-    /// so pages offer it as a subprotocol, or have it in a cookie. In the address, it ends up in the logs of proxies.
+    /// so pages offer it as a subprotocol, or have it in a cookie. A token in the URL ends up in proxy logs.
     private func token(_ head: HTTPRequestHead, _ request: UpgradeRequest) throws(HTTPError) -> ArraySlice<UInt8>? {
         if let token = head.credentials("bearer") { return token }
         if let offered = request.subprotocols.first(where: { $0.hasPrefix(HTTPExchange.tokenMark) }) {
@@ -628,7 +629,7 @@ final class HTTPExchange {
                 let pair = pair.drop { $0 == UInt8(ascii: " ") }
                 guard pair.starts(with: cookie) else { continue }
                 let token = pair.dropFirst(cookie.count)
-                // An old cookie must not hide what others say of the client.
+                // A stale cookie must not keep the authorizer or a trusted proxy from identifying the client.
                 return (edge.authorizer != nil || proxied(head) != nil) && isStale(token) ? nil : token
             }
         }

@@ -1,9 +1,9 @@
-/// What a proxy says of a client before the client's first byte: the PROXY protocol, version 1 or 2.
+/// The header that a proxy sends ahead of the client's data: the PROXY protocol, version 1 or 2.
 /// Source: https://www.haproxy.org/download/3.0/doc/proxy-protocol.txt
 package struct ProxyHeader: Equatable, Sendable {
-    /// The header's bytes.
+    /// In bytes.
     package let length: Int
-    /// Nil if the proxy speaks for itself, as for a health check.
+    /// Nil for the proxy's own connections, such as health checks.
     package let client: Client?
 
     package struct Client: Equatable, Sendable {
@@ -15,7 +15,7 @@ package struct ProxyHeader: Equatable, Sendable {
 
     private static let first = Array("PROXY ".utf8)
     private static let second: [UInt8] = [13, 10, 13, 10, 0, 13, 10, 81, 85, 73, 84, 10]
-    /// With the line end.
+    /// Including CR LF.
     private static let lineMax = 107
 
     /// Returns nil if more bytes are needed.

@@ -3,25 +3,25 @@ import Primitives
 
 /// Decides whether a client may have one more WebSocket. All shards of a node share it.
 package protocol ConnectionQuota: Sendable {
-    /// Takes one of the places of the client's address. Returns nil if there is none left.
+    /// Acquires a permit for the client's address. Returns nil if the limit is reached.
     ///
     /// - Parameters:
     ///   - peer: the address at the other end of the connection, which may be a proxy.
     ///   - forwarded: the addresses in the request's `X-Forwarded-For`.
     func place(at peer: String, forwarded: [String]) -> (any ConnectionPlace)?
 
-    /// Takes a place of the user, and of each of the client's roles. Returns nil if one of them has none left.
+    /// Acquires a permit for the user and all of its roles. Returns nil if any of them is at its limit.
     ///
-    /// - Parameter former: what the client had before it showed who it is, and gives back.
+    /// - Parameter former: the permit of the client's previous identity, which the new one replaces.
     func place(of identity: Identity, insteadOf former: (any ConnectionPlace)?) -> (any ConnectionPlace)?
 }
 
-/// Decides whether a user may publish once more. All shards of a node share it.
+/// The publish rate limit per user. All shards of a node share it.
 package protocol PublishQuota: Sendable {
     func take(_ identity: Identity, at now: Instant) -> Bool
 }
 
-/// Decides whether an address may connect or publish once more. All shards of a node share it.
+/// The connect and publish rate limits per IP address. All shards of a node share them.
 package protocol AddressQuota: Sendable {
     func takeUpgrade(from address: String, at now: Instant) -> Bool
     /// Rooms of critical priority have an allowance of their own, which other traffic cannot use up.
@@ -32,11 +32,11 @@ package protocol AddressQuota: Sendable {
 package protocol ClusterQuota: Sendable {
     /// As in `ConnectionQuota`.
     func place(of identity: Identity, insteadOf former: (any ConnectionPlace)?) -> (any ConnectionPlace)?
-    /// Returns nil if the namespace has all the connections that it may have.
+    /// Returns nil if the namespace is at its connection limit.
     func place(inNamespace prefix: [UInt8]) -> (any ConnectionPlace)?
     /// Counts a publication, or returns which quota is used up.
     func publishRefusal(of identity: Identity, inNamespace prefix: [UInt8], at now: Instant) -> PolicyRefusal?
 }
 
-/// A place in the quota. It is free again when this object is released.
+/// Counts one connection against a quota until this object is released.
 package protocol ConnectionPlace: AnyObject, Sendable {}

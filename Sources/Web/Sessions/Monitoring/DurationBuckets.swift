@@ -1,6 +1,6 @@
 import Primitives
 
-/// Counts durations by their length.
+/// A histogram of durations.
 package struct DurationBuckets: Sendable {
     /// The upper bounds of the buckets. One more bucket counts longer durations.
     package let bounds: [Interval]
@@ -12,7 +12,7 @@ package struct DurationBuckets: Sendable {
         counts = [UInt64](repeating: 0, count: bounds.count + 1)
     }
 
-    /// `count` things took this long.
+    /// Records `count` observations of this duration.
     mutating func add(_ duration: Interval, count: Int = 1) {
         guard count > 0 else { return }
         counts[bounds.firstIndex { duration <= $0 } ?? bounds.count] += UInt64(count)

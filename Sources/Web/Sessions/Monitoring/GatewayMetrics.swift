@@ -36,11 +36,11 @@ package struct GatewayMetrics: Sendable {
     package var lastPong: Timestamp = 0
     /// Messages that consumers have acknowledged.
     package var acknowledged: UInt64 = 0
-    /// Messages that consumers were given again, and those that went to a dead-letter room after the last attempt.
+    /// Redelivered messages, and those that went to a dead-letter room after the last attempt.
     package var redeliveries: UInt64 = 0
     package var deadLetters: UInt64 = 0
-    /// Messages that webhooks and the lifecycle stream have taken, attempts that have failed, messages that became
-    /// dead letters, and those that retention took first.
+    /// For webhooks and the lifecycle stream: accepted messages, failed attempts, dead letters, and messages that
+    /// retention removed before they were sent.
     package var forwarded: UInt64 = 0
     package var forwardFailures: UInt64 = 0
     package var forwardsGivenUp: UInt64 = 0
@@ -63,7 +63,7 @@ package struct GatewayMetrics: Sendable {
     package internal(set) var latency = DurationBuckets(
         [1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000].map { .milliseconds($0) }
     )
-    /// The time to find out who a client is, by its token or by asking a backend.
+    /// The time to authenticate a client, by token or through a backend.
     package internal(set) var identification = DurationBuckets(
         [50, 100, 250, 500, 1000, 5000, 25_000, 100_000, 500_000, 2_500_000].map { Interval(nanoseconds: $0 * 1000) }
     )

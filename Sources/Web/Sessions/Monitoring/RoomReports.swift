@@ -1,9 +1,9 @@
 import ClientProtocol
 import Rooms
 
-/// What has become of the messages of each room at one edge, since the node's start.
+/// The delivery statistics of each room at one edge, since the node started.
 ///
-/// There may be a room for every order, so only the rooms with the latest deliveries are remembered.
+/// Applications may create any number of short-lived rooms, so only those with recent deliveries are kept.
 struct RoomReports {
     private static let generationMax = 32_768
 

@@ -9,9 +9,9 @@ import WebSocket
 final class PlainSession: ClientSession {
     /// The numbers of requests to the broker. Requests of the client have numbers above `named`.
     private enum Number {
-        /// A room that the server gives to the session at the start.
+        /// A server-side room that the session joins on connect.
         static let given: UInt64 = 0
-        /// The room in the URL, or one that a backend gives. The client is told when it is in it.
+        /// The room in the URL, or one that a backend requests. The client gets a `joined` message for it.
         static let named: UInt64 = 1
     }
 
@@ -24,7 +24,7 @@ final class PlainSession: ClientSession {
         arrive()
         beginHeartbeat()
         let named = RoomName(room)
-        // The client waits to hear that it is in the room that it has named, whoever else has named it.
+        // The client expects a `joined` message for the room in its URL, even if that is also a server-side room.
         for name in edge.policy.serverRooms(of: identity) where name != named {
             join(name, Number.given, isServerSide: true)
         }
@@ -92,7 +92,7 @@ final class PlainSession: ClientSession {
     ) {
         let target = room.map(RoomName.init) ?? RoomName(edge.configuration.broadcastRoom)
         guard target.count > 0 else { return refuse(.notAvailable, id) }
-        // A client with a token cannot speak for others.
+        // An authenticated client cannot impersonate another user.
         var user = user
         if identity.isAuthenticated || edge.configuration.deniesByDefault {
             var name: [UInt8] = []
@@ -152,7 +152,7 @@ final class PlainSession: ClientSession {
             if number != Number.given { refuse(failure, takeID(number)) }
             return
         }
-        // The client can repeat a join that it has sent as a message, but not one that belongs to the connection.
+        // The client can retry a join that it sent as a message, but not one that was part of connecting.
         let timeout: SubscribeOptions.Timeout = number > Number.named ? .brief : .endless
         var options = SubscribeOptions(timeout: timeout)
         options.takesOver = takesOver

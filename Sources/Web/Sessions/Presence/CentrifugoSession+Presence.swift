@@ -4,10 +4,11 @@ import Rooms
 
 /// The commands `presence` and `presence_stats`.
 extension CentrifugoSession {
-    /// Marks the request numbers of `presence_stats`, besides the id of the command.
+    /// Combined with the command id to tag the request number of `presence_stats`.
     private static let statsMark: UInt64 = 1 << 32
 
-    /// The client has been told that it is in the room. Joins and leaves must not reach it before that.
+    /// Registers the client's presence. Call it after confirming the subscription, because joins and leaves must not
+    /// arrive before that.
     func appear(in name: RoomName) {
         guard edge.namespaces.haveMembers, let membership = memberships.first(where: { $0.name == name }),
             membership.room >= 0

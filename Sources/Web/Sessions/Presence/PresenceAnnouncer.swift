@@ -86,10 +86,10 @@ final class PresenceAnnouncer {
     /// Call it when a session leaves a room, so that unsent pushes do not reach a later subscription.
     func discardBacklog(in room: RoomName, of session: SessionID) { backlog.cancel(room, of: session) }
 
-    /// Gives connections the joins and leaves that they have room for by now. Called on every tick.
+    /// Sends as much of the backlog as now fits into the connections' queues. Called on every tick.
     func sendBacklog() {
         guard hasBacklog else { return }
-        // Sending may end a session, which then looks at its debts.
+        // Sending may close a session, which accesses `backlog`. Moving it out avoids overlapping access.
         var pushes = PresencePushes()
         swap(&pushes, &backlog)
         for id in pushes.sessions {
@@ -122,7 +122,7 @@ extension PresenceError {
         case .noQuorum: RequestError.noQuorum.clientError
         case .busy: RequestError.busy.clientError
         case .timeout:
-            ClientError(code: 100, message: "timeout: the room's owner has not answered; ask again", isTemporary: true)
+            ClientError(code: 100, message: "timeout: the room's owner has not answered; try again", isTemporary: true)
         }
     }
 }

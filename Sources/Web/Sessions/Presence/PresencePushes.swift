@@ -4,11 +4,11 @@ import Hubs
 import Rooms
 import WebSocket
 
-/// The joins and leaves that a shard's connections have had no room for yet.
+/// The joins and leaves that have not yet fit into the queues of a shard's connections.
 ///
-/// They must not be dropped, or a client would keep a member for ever. And they come in bursts that are larger than a
-/// connection's queue, when a crowd arrives or a node dies. So their frames are kept here once for all connections,
-/// each of which only has their numbers.
+/// They must not be dropped, or a client would list a departed member forever. But when many clients arrive or a node
+/// fails, they come in bursts larger than a connection's queue. So each frame is stored here once, and connections only
+/// refer to it by number.
 struct PresencePushes {
     private struct Debt {
         var room: RoomName
@@ -16,7 +16,7 @@ struct PresencePushes {
     }
 
     private var frames: Deque<[UInt8]> = []
-    /// The number of the first one.
+    /// The number of the first frame.
     private var first = 0
     private var bytes = 0
     private var debts: [SessionID: Deque<Debt>] = [:]
@@ -51,7 +51,7 @@ struct PresencePushes {
         return frames
     }
 
-    /// Keeps frames, in place of the oldest ones if there are too many. Returns their numbers.
+    /// Stores frames, evicting the oldest ones beyond the size limit. Returns their numbers.
     mutating func keep(_ new: [[UInt8]]) -> Range<Int> {
         let start = first + frames.count
         frames.append(contentsOf: new)
@@ -88,7 +88,7 @@ struct PresencePushes {
         return true
     }
 
-    /// The session has left the room. What it has not got must not reach a later subscription.
+    /// Drops the session's unsent frames for this room.
     mutating func cancel(_ room: RoomName, of session: SessionID) { debts[session]?.removeAll { $0.room == room } }
 
     mutating func cancel(_ session: SessionID) { debts[session] = nil }

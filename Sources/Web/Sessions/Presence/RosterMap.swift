@@ -7,7 +7,7 @@ import Rooms
 /// The members of a room as a table, for map subscriptions: one row for each connection, or for each user.
 ///
 /// Presence is not in the log, so each edge makes this table itself, with positions of its own. It only keeps changes
-/// while somebody reads its pages, who needs them to catch up. A client that reconnects reads the table again.
+/// while a client is paging through it and will need them to catch up. A client that reconnects reads the table again.
 final class RosterMap {
     /// A request for the first page that came before the list of members.
     struct Waiter {

@@ -23,7 +23,7 @@ final class RosterMaps {
 
     subscript(channel: RoomName) -> RosterMap? { byChannel[channel] }
 
-    /// Returns the map of a room's members, which is made if there is none. Nil if there are too many.
+    /// Returns the map of a room's members, creating it if necessary. Nil if there are too many.
     func findOrCreate(_ channel: RoomName, _ kind: MapRequest.Kind, of room: RoomName) -> RosterMap? {
         if let known = byChannel[channel] { return known }
         guard bySerial.count < RosterMaps.countMax else { return nil }

@@ -15,7 +15,7 @@ struct ServerCalls {
 
     typealias Outcome = Result<ServerResult, Failure>
 
-    /// What the broker answers, or the nodes together.
+    /// A reply from the broker, or the combined reply of all nodes.
     enum Answer {
         case published(Result<PublishOutcome, RequestError>)
         case history(Result<HistoryResult, RequestError>)
@@ -24,16 +24,16 @@ struct ServerCalls {
         case sessions(Result<SessionReport, ClientError>)
     }
 
-    /// A call that is under way. Each of its steps is one request to the broker.
+    /// A call in progress. Each of its steps is one request to the broker.
     private final class Run {
         let call: ServerCall
         var steps: [ServerCall]
         let identity: Identity
         /// The request of the first step. The others have the following numbers.
         let first: RequestToken
-        /// How many steps may be under way together, for those that have not begun.
+        /// The sizes of the groups that have not started. The steps of one group run concurrently.
         var groups: ArraySlice<Int>
-        /// Of the steps that have begun. Nil until the broker has answered.
+        /// One for each step that has started. Nil until the broker has answered.
         var outcomes: [Outcome?] = []
         var unanswered = 0
         /// The payloads of the unanswered steps.
@@ -58,13 +58,13 @@ struct ServerCalls {
     private let edge: ClientEdge
     /// The remaining allowance of the namespaces' publish rates.
     private var allowance = PublishAllowance()
-    /// Numbers are not used again, so that a late answer to a former request is recognized.
+    /// Numbers are never reused, so a late reply to an earlier request can be recognized.
     private var nextNumber: UInt64 = 1
     private var run: Run?
 
     init(_ edge: ClientEdge) { self.edge = edge }
 
-    /// Returns the outcome, or nil if it takes answers of the broker.
+    /// Returns the outcome, or nil if it has to wait for the broker.
     mutating func begin(_ call: ServerCall, by identity: Identity, in session: SessionID) -> Outcome? {
         let run = Run(call, by: identity, RequestToken(session: session, command: nextNumber))
         nextNumber += UInt64(run.steps.count)
@@ -72,7 +72,7 @@ struct ServerCalls {
         return advance(run)
     }
 
-    /// Returns the outcome, or nil if it takes other answers.
+    /// Returns the outcome, or nil if more replies are outstanding.
     mutating func take(_ answer: Answer, to number: UInt64) -> Outcome? {
         guard let run, number >= run.first.command else { return nil }
         let row = Int(number - run.first.command)
@@ -84,7 +84,7 @@ struct ServerCalls {
     }
 
     private mutating func advance(_ run: Run) -> Outcome? {
-        // Each room of a broadcast gets a copy of the payload, so a small request can make a hundred megabytes.
+        // Each room of a broadcast gets a copy of the payload, so a small request can expand to a hundred megabytes.
         let window = edge.broker.isBackedUp ? 16 << 10 : 1 << 20
         while run.unansweredBytes < window {
             let row = run.outcomes.count
@@ -110,8 +110,8 @@ struct ServerCalls {
         return ServerCalls.outcome(of: run.call, from: &outcomes)
     }
 
-    /// Gives a scheduled message its id, if the backend has not. With the idempotency key as the id, a repeated request
-    /// is the same as the first one.
+    /// Assigns an id to a scheduled message that has none. Using the idempotency key makes a retry identical to the
+    /// original request.
     private func name(_ step: inout ServerCall) {
         guard case .publish(var request) = step, request.schedule?.id.isEmpty == true else { return }
         let key = request.idempotencyKey
@@ -121,7 +121,7 @@ struct ServerCalls {
 
     // MARK: Outcomes
 
-    /// Puts the outcome of a call together from those of its steps.
+    /// Combines the outcomes of a call's steps.
     private static func outcome(of call: ServerCall, from steps: inout ArraySlice<Outcome>) -> Outcome {
         switch call {
         case .broadcast(let requests):
@@ -176,7 +176,7 @@ struct ServerCalls {
 
     // MARK: Requests to the broker
 
-    /// Returns why the broker was not asked.
+    /// Sends a step to the broker, or returns why it is refused.
     private mutating func ask(_ step: ServerCall, by identity: Identity, _ token: RequestToken) -> Failure? {
         switch step {
         case .publish(let request): return publish(request, by: identity, token)
@@ -191,7 +191,7 @@ struct ServerCalls {
             edge.policy.audit(.publish, RoomName(channel), by: identity)
             edge.broker.perform(token, .clear(RoomName(channel)))
         case .scheduled(let channel, let cursor, let limit):
-            // Whoever may only read the room must not see its messages before their time.
+            // A client with read-only access must not see scheduled messages before they are due.
             if let refusal = edge.policy.refusal(of: .publish, in: RoomName(channel), by: identity)
                 ?? edge.policy.readRefusal(of: RoomName(channel), by: identity)
             {
@@ -225,7 +225,7 @@ struct ServerCalls {
         return nil
     }
 
-    /// Without a key, the API takes requests from loopback, and that includes whoever a balancer there lets through.
+    /// Without an API key, any request from loopback is accepted, including those that a local load balancer forwards.
     private func refuseWithoutKey(_ identity: Identity) -> Failure {
         edge.context.recordRefusal(
             .credentials,
@@ -243,7 +243,7 @@ struct ServerCalls {
             return Failure(ClientError(code: 108, message: "the room has no report: its namespace needs report = true"))
         }
         guard let finder = edge.finder else {
-            return Failure(ClientError(code: 108, message: "this node does not reach the others' clients yet"))
+            return Failure(ClientError(code: 108, message: "this node cannot reach the clients of other nodes yet"))
         }
         finder.ask(call) { [edge] result in
             edge.readClocks()
@@ -287,7 +287,7 @@ struct ServerCalls {
         let room = RoomName(request.channel)
         if let error = refusal(ofUnsupported: request.unsupported.map(\.description), room) { return Failure(error) }
         let rules = edge.namespaces.table(edge.namespaces.row(of: room)) ?? TableRules()
-        // Otherwise, anybody could set the keys of others here.
+        // Otherwise anyone could overwrite other clients' rows.
         guard identity.isBackend || rules.clientKey == .any else { return refuseWithoutKey(identity) }
         let discardsLetter =
             identity.isBackend && request.isRemoval && edge.configuration.deadLetterRooms.contains(room)
@@ -353,7 +353,7 @@ struct ServerCalls {
                 guard edge.broker.policy(for: room).deliveryClass.isLogged else { continue }
                 reasons.append("skip_history (this room keeps every message; rooms of class best_effort keep none)")
             case "version", "version_epoch":
-                reasons.append("\(name) (every message is delivered, in the order of its publishing)")
+                reasons.append("\(name) (every message is delivered, in publish order)")
             default: reasons.append(name)
             }
         }
@@ -362,7 +362,7 @@ struct ServerCalls {
 }
 
 extension ServerCall {
-    /// What a step takes of memory until it is answered, roughly.
+    /// The approximate memory that a step holds while it is in flight.
     fileprivate var payloadBytes: Int {
         guard case .publish(let request) = self else { return 512 }
         return 512 + request.data.count + request.tags.count
@@ -370,7 +370,7 @@ extension ServerCall {
 }
 
 extension ServerCalls.Failure {
-    /// Takes the status that goes with the error's code.
+    /// Derives the HTTP status from the error code.
     init(_ error: ClientError) {
         self.error = error
         status =

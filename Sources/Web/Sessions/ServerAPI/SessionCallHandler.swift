@@ -4,13 +4,13 @@ import Hubs
 import Primitives
 import Rooms
 
-/// Passes calls about connections to the client edges of all nodes. Confined to the thread of the edge that asks.
+/// Passes calls about connections to the client edges of all nodes. Confined to the thread of the calling edge.
 package protocol SessionFinder: AnyObject {
-    /// `done` is called once, later.
+    /// `done` is called once, asynchronously.
     func ask(_ call: SessionCall, _ done: @escaping (Result<SessionReport, ClientError>) -> Void)
 }
 
-/// What one edge answers to a `SessionCall`.
+/// One edge's result of a `SessionCall`.
 package struct EdgeAnswer: Sendable {
     package var report = SessionReport()
     /// For `info`. A user or a room may be on several shards, and counts once for the node.
@@ -65,7 +65,7 @@ struct SessionCallHandler {
         return answer
     }
 
-    /// Returns those of the sessions that still wait for their subscription to the room.
+    /// Returns the sessions whose subscription to the room is still pending.
     func stillJoining(_ ids: [SessionID], _ room: RoomName) -> [SessionID] {
         ids.filter { sessions[$0]?.memberships.contains { $0.name == room && $0.pending != nil } ?? false }
     }
@@ -108,7 +108,7 @@ struct SessionCallHandler {
 }
 
 extension ClientSession {
-    /// The bytes that wait for the client, in its queue and in the connection's buffer.
+    /// The unsent bytes for the client, in its queue and in the connection's buffer.
     fileprivate var lag: Int { waitingBytes + connection.stream.queuedBytes }
 
     fileprivate func matches(_ filter: SessionFilter) -> Bool {
@@ -121,7 +121,7 @@ extension ClientSession {
         return (filter.client.isEmpty || own.elementsEqual(filter.client)) && !filter.spared.contains(own)
     }
 
-    /// The membership for a backend's subscription. The backend's word counts as a token for the room that never ends.
+    /// The membership for a backend's subscription. The request counts as a subscription token that never expires.
     func membership(by subscription: ServerSubscription, for number: UInt64) -> Membership {
         var given = membership(RoomName(subscription.request.channel), for: number, isServerSide: true)
         given.hasToken = true

@@ -3,7 +3,7 @@
 /// Chunks are copied from the connection's buffer as they arrive, so a body only takes its own size in memory. Chunk
 /// extensions and trailers are ignored, up to a limit.
 package struct HTTPBodyReader: Sendable {
-    /// The most bytes of chunk extensions and trailers in one body.
+    /// The maximum number of bytes of chunk extensions and trailers in one body.
     static let overheadLimit = 16 << 10
 
     private enum Place {

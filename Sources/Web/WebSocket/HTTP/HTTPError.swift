@@ -71,7 +71,7 @@ package enum HTTPError: Error, Equatable {
         case .duplicateHost: "duplicate Host"
         case .invalidContentLength: "invalid Content-Length"
         case .duplicateContentLength: "duplicate Content-Length"
-        case .transferEncoding: "no Transfer-Encoding but chunked is supported"
+        case .transferEncoding: "only chunked Transfer-Encoding is supported"
         case .invalidTransferEncoding: "invalid Transfer-Encoding"
         case .lengthAndEncoding: "both Content-Length and Transfer-Encoding"
         case .malformedChunk: "malformed chunk"

@@ -1,5 +1,5 @@
 /// Finds the end of an HTTP/1.1 head that arrives in pieces. Each byte is only checked once, and an invalid byte (such
-/// as in a TLS hello on a plain port) is refused at once.
+/// as in a TLS hello on a plain port) is refused immediately.
 struct HTTPHeadScanner: Sendable {
     let byteLimit: Int
     private var scanned = 0

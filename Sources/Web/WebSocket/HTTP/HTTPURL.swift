@@ -1,17 +1,17 @@
-/// The address of an HTTP server, such as `https://example.org:8443/hooks/connect?x=1`.
+/// The URL of an HTTP server, such as `https://example.org:8443/hooks/connect?x=1`.
 package struct HTTPURL: Equatable, Sendable {
     package let isSecure: Bool
-    /// A name, or an address without brackets.
+    /// A host name, or an IP address without brackets.
     package let host: String
     package let port: Int
     /// The path and the query, as they are sent.
     package let target: String
 
-    /// Returns nil for anything else, such as an address with a password.
+    /// Returns nil for an invalid or unsupported URL, such as one with a password.
     ///
     /// - Parameters:
-    ///   - scheme: the scheme without TLS. With TLS, it ends with another `s`.
-    ///   - plainPort: the port without TLS, if the address has none.
+    ///   - scheme: the scheme without TLS. With TLS, an `s` is appended.
+    ///   - plainPort: the port without TLS, if the URL has none.
     package init?(_ text: String, scheme: String = "http", plainPort: Int = 80) {
         guard text.utf8.allSatisfy({ 0x21...0x7E ~= $0 }), let mark = text.firstRange(of: "://") else { return nil }
         switch text[..<mark.lowerBound].lowercased() {
@@ -45,13 +45,13 @@ package struct HTTPURL: Equatable, Sendable {
         port = number
     }
 
-    /// Returns another address of this server.
+    /// Returns another URL on the same server.
     package func at(_ target: String) -> HTTPURL? {
         HTTPURL("\(isSecure ? "https" : "http")://\(authority)\(target)")
     }
 
-    /// Returns the address that a redirect leads to: a complete address, or a path on this server (RFC 3986, 5.2). Nil
-    /// if it is neither.
+    /// Resolves the target of a redirect: an absolute URL, or a path on this server (RFC 3986, 5.2). Nil if it is
+    /// neither.
     package func following(_ location: String) -> HTTPURL? {
         let scheme = isSecure ? "https:" : "http:"
         if location.prefix(while: { $0 != "/" && $0 != "?" && $0 != "#" }).contains(":") { return HTTPURL(location) }
@@ -68,7 +68,7 @@ package struct HTTPURL: Equatable, Sendable {
         return HTTPURL("\(scheme)//\(authority)\(start)\(location)")
     }
 
-    /// The value of the field `Host`.
+    /// The value of the `Host` header.
     package var authority: String {
         let name = host.contains(":") ? "[\(host)]" : host
         return port == (isSecure ? 443 : 80) ? name : "\(name):\(port)"
