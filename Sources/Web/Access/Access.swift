@@ -21,7 +21,7 @@ package enum Access {
         under rules: AccessRules
     ) -> AccessDecision {
         if identity.isBackend { return .allowed(.backend) }
-        if identity.hasRight(to: action, in: room) { return .allowed(.token) }
+        if identity.hasPermission(to: action, in: room) { return .allowed(.token) }
         if action == .presence { return explain(identity, .read, room, under: rules) }
         if action == .shareCursor { return rules.decideSharing(identity) }
         if rules.knowsUsers {
@@ -126,16 +126,16 @@ package struct AccessRules: Equatable, Sendable {
 }
 
 extension RoomName {
-    static let ownerMark = UInt8(ascii: "#")
+    static let ownerSeparator = UInt8(ascii: "#")
 
     /// The rest of the name is the user who owns the room.
-    fileprivate var isPersonal: Bool { bytes.first == RoomName.ownerMark }
+    fileprivate var isPersonal: Bool { bytes.first == RoomName.ownerSeparator }
 
     /// The users after the last `#`, separated by commas. Nil if the room has no owners, such as `lang:c#`.
     /// A personal room has one owner, whose name may contain both characters.
     fileprivate var owners: [ArraySlice<UInt8>]? {
         if isPersonal, count > 1 { return [bytes.dropFirst()] }
-        guard let mark = bytes.lastIndex(of: RoomName.ownerMark), mark + 1 < bytes.endIndex else { return nil }
+        guard let mark = bytes.lastIndex(of: RoomName.ownerSeparator), mark + 1 < bytes.endIndex else { return nil }
         return bytes[(mark + 1)...].split(separator: UInt8(ascii: ","))
     }
 

@@ -15,7 +15,7 @@ package struct Identity: Equatable, Sendable {
     package private(set) var rooms: [RoomName] = []
     /// The client's per-room data and permissions.
     package private(set) var details: [RoomName: RoomDetails] = [:]
-    private var rights: [RoomRight] = []
+    private var rights: [RoomPermission] = []
     /// When the client needs a new token, in milliseconds since 1970. Nil: never.
     package private(set) var end: Timestamp?
     /// Metadata that other clients see next to the user's name: JSON, or empty.
@@ -50,12 +50,12 @@ package struct Identity: Equatable, Sendable {
     /// subscription token grants that permission.
     package var asPublisher: Identity {
         var widened = self
-        widened.rights = [RoomRight(pattern: Glob(Array("*".utf8)), actions: [.publish])]
+        widened.rights = [RoomPermission(pattern: Glob(Array("*".utf8)), actions: [.publish])]
         return widened
     }
 
     /// The room that only this user may read. Nil for an anonymous client.
-    package var personalRoom: RoomName? { user.isEmpty ? nil : RoomName([RoomName.ownerMark] + user) }
+    package var personalRoom: RoomName? { user.isEmpty ? nil : RoomName([RoomName.ownerSeparator] + user) }
 
     /// The client is not an authenticated user: it has no token, or one without a subject. It has the permissions of
     /// anonymous clients, plus those from the roles and rooms in its token.
@@ -67,7 +67,7 @@ package struct Identity: Equatable, Sendable {
     }
 
     /// Whether the token itself names the room.
-    func hasRight(to action: Action, in room: RoomName) -> Bool {
+    func hasPermission(to action: Action, in room: RoomName) -> Bool {
         if action == .read, rooms.contains(room) { return true }
         return rights.contains { $0.actions.contains(action) && $0.pattern.matches(room.bytes) }
     }
@@ -84,7 +84,7 @@ package enum Action: Sendable {
 }
 
 /// A permission that a token grants for certain rooms, regardless of their namespaces' rules.
-package struct RoomRight: Equatable, Sendable {
+package struct RoomPermission: Equatable, Sendable {
     package var pattern: Glob
     package var actions: Set<Action>
 

@@ -65,19 +65,19 @@ package final class BackendAuthorizer: ClientAuthorizer {
         self.client.send(
             "POST",
             headers: fields.chosen(of: client) + [(name: "Content-Type", value: "application/json")],
-            body: BackendAuthorizer.question(client),
+            body: BackendAuthorizer.request(client),
             timeout: BackendAuthorizer.timeout
         ) { done(BackendAuthorizer.read($0, since: asked)) }
     }
 
     /// Returns the body of the request.
-    private static func question(_ client: UnknownClient) -> [UInt8] {
+    private static func request(_ client: UnknownClient) -> [UInt8] {
         let command = client.command
-        var question = BackendQuestion(client: client.id, client.format, data: command.data)
-        question.add("name", command.name)
-        question.add("version", command.version)
-        question.add("channels", command.subscriptions.map(\.channel))
-        return question.body
+        var request = BackendRequest(client: client.id, client.format, data: command.data)
+        request.add("name", command.name)
+        request.add("version", command.version)
+        request.add("channels", command.subscriptions.map(\.channel))
+        return request.body
     }
 
     private static func read(

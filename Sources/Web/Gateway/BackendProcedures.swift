@@ -24,10 +24,10 @@ package final class BackendProcedures: RemoteProcedures {
     }
 
     package func call(_ call: RemoteCall, _ done: @escaping (Result<[UInt8], ConnectRefusal>) -> Void) {
-        var question = BackendQuestion(client: call.client, call.format, data: call.data)
-        question.add("user", call.user[...], evenIfEmpty: true)
-        question.add("method", call.method)
-        client.send("POST", headers: headers, body: question.body, timeout: BackendProcedures.timeout) { result in
+        var request = BackendRequest(client: call.client, call.format, data: call.data)
+        request.add("user", call.user[...], evenIfEmpty: true)
+        request.add("method", call.method)
+        client.send("POST", headers: headers, body: request.body, timeout: BackendProcedures.timeout) { result in
             do throws(ConnectRefusal) {
                 done(.success(try BackendAnswer.readCall(try BackendAnswer.body(of: result, at: .rpc))))
             } catch {

@@ -35,7 +35,7 @@ package final class HTTPClient: @unchecked Sendable {
     private let followsRedirects: Bool
     /// Nil for `http://`.
     private let tls: TLSContext?
-    private var waiting: Deque<HTTPRequestUnderWay> = []
+    private var waiting: Deque<InFlightRequest> = []
     private var idle: [HTTPConnection] = []
     private var connections = 0
     private var dialling = 0
@@ -99,7 +99,7 @@ package final class HTTPClient: @unchecked Sendable {
         guard waiting.count < HTTPClient.waitingMax else {
             return done(.failure(Failure("\(url.authority): too many requests are waiting")))
         }
-        let request = HTTPRequestUnderWay(message.encoded(host: url.authority), done)
+        let request = InFlightRequest(message.encoded(host: url.authority), done)
         let left = deadline - MonotonicClock.now()
         request.alarm = shard.loop.scheduleTask(in: .nanoseconds(Int64(clamping: left.nanoseconds))) {
             [weak request, url] in
@@ -161,7 +161,7 @@ package final class HTTPClient: @unchecked Sendable {
     }
 
     /// If the server has just closed a reused connection, its request is retried on another one.
-    func ended(_ connection: HTTPConnection, unanswered request: HTTPRequestUnderWay?) {
+    func ended(_ connection: HTTPConnection, unanswered request: InFlightRequest?) {
         idle.removeAll { $0 === connection }
         connections -= 1
         if let request { waiting.prepend(request) }
@@ -172,7 +172,7 @@ package final class HTTPClient: @unchecked Sendable {
 }
 
 /// A request that is waiting for its response.
-final class HTTPRequestUnderWay: @unchecked Sendable {
+final class InFlightRequest: @unchecked Sendable {
     let bytes: [UInt8]
     var alarm: Scheduled<Void>?
     /// The connection on which it was sent.

@@ -8,7 +8,7 @@ final class HTTPConnection: ByteStreamHandler, @unchecked Sendable {
     private let client: HTTPClient
     private let stream: ByteStream
     private let tls: TLSSession?
-    private var request: HTTPRequestUnderWay?
+    private var request: InFlightRequest?
     /// An earlier request was answered.
     private var isUsed = false
 
@@ -30,7 +30,7 @@ final class HTTPConnection: ByteStreamHandler, @unchecked Sendable {
         stream.send(tls.takeOutput())
     }
 
-    func send(_ request: HTTPRequestUnderWay) {
+    func send(_ request: InFlightRequest) {
         self.request = request
         request.connection = self
         guard let tls else { return stream.send(request.bytes) }

@@ -38,9 +38,9 @@ package final class ClientConnection: ByteStreamHandler {
     /// When the timer wheel checks this connection next.
     var armed = Instant.distantFuture
     /// The permits of the node's quota that the client holds while it has a WebSocket.
-    private var places: (address: (any ConnectionPlace)?, identity: (any ConnectionPlace)?) = (nil, nil)
+    private var permits: (address: (any ConnectionPlace)?, identity: (any ConnectionPlace)?) = (nil, nil)
     /// The same for cluster-wide quotas, by namespace index. The key nil holds the permit for the user and roles.
-    private var clusterPlaces: [Int32?: any ConnectionPlace] = [:]
+    private var clusterPermits: [Int32?: any ConnectionPlace] = [:]
     /// The close code for the metrics. Nil if the connection was never a WebSocket.
     private var closeCode: UInt16?
 
@@ -64,38 +64,38 @@ package final class ClientConnection: ByteStreamHandler {
     }
 
     /// Acquires a permit for the client's address. Returns false if the limit is reached.
-    func takePlace(forwarded: [String]) -> Bool {
+    func acquirePermit(forwarded: [String]) -> Bool {
         guard let quota = edge.configuration.quota else { return true }
-        places.address = quota.place(at: stream.peerAddress, forwarded: forwarded)
-        return places.address != nil
+        permits.address = quota.place(at: stream.peerAddress, forwarded: forwarded)
+        return permits.address != nil
     }
 
     /// Acquires a permit for the user and roles. If a limit is reached, returns false and keeps the previous permit.
-    func takePlace(of identity: Identity) -> Bool {
+    func acquirePermit(of identity: Identity) -> Bool {
         let (quota, clusterQuota) = (edge.configuration.quota, edge.configuration.clusterQuota)
-        let place = quota?.place(of: identity, insteadOf: places.identity)
+        let place = quota?.place(of: identity, insteadOf: permits.identity)
         guard quota == nil || place != nil else { return false }
         if let clusterQuota {
-            guard let shared = clusterQuota.place(of: identity, insteadOf: clusterPlaces[nil]) else { return false }
-            clusterPlaces[nil] = shared
+            guard let shared = clusterQuota.place(of: identity, insteadOf: clusterPermits[nil]) else { return false }
+            clusterPermits[nil] = shared
         }
-        places.identity = place
+        permits.identity = place
         return true
     }
 
     /// Acquires a permit for a namespace, unless the connection has one. Returns false if the limit is reached.
-    func takePlace(inNamespace row: Int32) -> Bool {
-        guard let quota = edge.configuration.clusterQuota, clusterPlaces[row] == nil else { return true }
-        clusterPlaces[row] = quota.place(inNamespace: edge.namespaces.prefix(row))
-        return clusterPlaces[row] != nil
+    func acquirePermit(inNamespace row: Int32) -> Bool {
+        guard let quota = edge.configuration.clusterQuota, clusterPermits[row] == nil else { return true }
+        clusterPermits[row] = quota.place(inNamespace: edge.namespaces.prefix(row))
+        return clusterPermits[row] != nil
     }
 
     /// Releases the permit for a namespace, unless one of the client's remaining rooms needs it.
-    func releasePlace(inNamespace row: Int32, keeping rooms: [ClientSession.Membership]) {
-        guard clusterPlaces[row] != nil, !rooms.contains(where: { $0.namespace == row && !$0.followsRoster }) else {
+    func releasePermit(inNamespace row: Int32, keeping rooms: [ClientSession.Membership]) {
+        guard clusterPermits[row] != nil, !rooms.contains(where: { $0.namespace == row && !$0.followsRoster }) else {
             return
         }
-        clusterPlaces[row] = nil
+        clusterPermits[row] = nil
     }
 
     // MARK: Input
@@ -185,8 +185,8 @@ package final class ClientConnection: ByteStreamHandler {
     private func leave() {
         let last = state
         state = .closing
-        places = (nil, nil)
-        clusterPlaces = [:]
+        permits = (nil, nil)
+        clusterPermits = [:]
         if isReadingPaused {
             isReadingPaused = false
             stream.resumeReading()

@@ -83,7 +83,7 @@ extension ClientSession {
         guard let row = memberships.firstIndex(where: { $0.name == name }) else { return }
         let former = memberships.remove(at: row)
         departed(from: former)
-        connection.releasePlace(inNamespace: former.namespace, keeping: memberships)
+        connection.releasePermit(inNamespace: former.namespace, keeping: memberships)
     }
 
     /// Fails a subscription without calling the broker, because its namespace is at its connection limit.

@@ -92,7 +92,7 @@ class ClientSession {
     }
 
     /// Sets the token's expiry at a backend's request. Nil means never.
-    final func moveTokenEnd(to end: Timestamp?) {
+    final func setTokenExpiry(to end: Timestamp?) {
         if let end, end <= edge.wall { return close(.expired) }
         tokenDeadline = edge.authenticator.deadline(ofTokenUntil: end)
         edge.timers.arm(connection, at: tokenDeadline)
@@ -125,7 +125,7 @@ class ClientSession {
     func left(_ room: HubRoomID) {}
     /// Called for each message that is delivered individually, which includes all those of a subscription with
     /// acknowledgements. Returns the attempt number of a redelivery, and otherwise 0.
-    func wasHanded(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 { 0 }
+    func willDeliver(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 { 0 }
     /// The session left a room before the broker had answered its subscribe.
     func gaveUp(_ number: UInt64) {}
     /// The room's history has restarted, and the session is no longer in the room.
@@ -247,7 +247,7 @@ class ClientSession {
     final func join(_ membership: Membership, _ options: SubscribeOptions) {
         guard !hasEnded else { return }
         memberships.append(membership)
-        guard connection.takePlace(inNamespace: membership.namespace) else { return refuseForQuota(membership) }
+        guard connection.acquirePermit(inNamespace: membership.namespace) else { return refuseForQuota(membership) }
         edge.policy.audit(.read, membership.name, by: identity)
         edge.broker.subscribe(
             RequestToken(session: id, command: membership.pending ?? 0),
@@ -280,7 +280,7 @@ class ClientSession {
         departed(from: former)
         if former.room >= 0 { forget(former.room) }
         leftNamespace(former.namespace)
-        connection.releasePlace(inNamespace: former.namespace, keeping: memberships)
+        connection.releasePermit(inNamespace: former.namespace, keeping: memberships)
         _ = edge.broker.unsubscribe(id, room: name)
         edge.calledBroker()
         // The broker no longer answers the request.
@@ -290,7 +290,7 @@ class ClientSession {
     /// Replaces a server-side subscription with the client's own. The reply overtakes the room's queued messages, and
     /// its position must not be ahead of what the client has, so they are removed and will be read again. The client
     /// never leaves the room: the new membership inherits the returned `Stay`.
-    final func giveWay(_ row: Int) -> Membership.Stay {
+    final func takeOver(_ row: Int) -> Membership.Stay {
         let given = memberships.remove(at: row)
         leftNamespace(given.namespace)
         if given.room >= 0, edge.dispatcher.rooms[given.room]?.isStored == true {
@@ -308,7 +308,7 @@ class ClientSession {
         if membership.room >= 0 { forget(membership.room) }
         leftNamespace(membership.namespace)
         lost(membership)
-        connection.releasePlace(inNamespace: membership.namespace, keeping: memberships)
+        connection.releasePermit(inNamespace: membership.namespace, keeping: memberships)
     }
 
     /// Removes the queued messages of a room. Returns the offset of the first one, if there was any.

@@ -59,7 +59,7 @@ struct JSONMembers {
     }
 
     /// Returns an array of strings, treating a single string as an array of one. Nil for any other value.
-    func texts(_ name: String) -> [[UInt8]]? {
+    func strings(_ name: String) -> [[UInt8]]? {
         if let text = text(name) { return [text] }
         return elements(name) { scanner, value in value.kind == .string ? scanner.text(value) : nil }
     }

@@ -26,7 +26,7 @@ extension TokenClaims {
             user = subject
         }
         readRoles(members, in: rolesName)
-        readRights(members)
+        readPermissions(members)
         if members.has("channel") {
             guard let name = members.text("channel") else {
                 throw TokenRefusal(.malformed, "the claim channel must be the name of a room")
@@ -91,7 +91,7 @@ extension TokenClaims {
 
     private static func details(_ members: JSONMembers) throws(TokenRefusal) -> RoomDetails? {
         // The other values of `allow` are permissions that every subscriber has anyway.
-        let mayPublish = members.texts("allow")?.contains(Array("pub".utf8)) == true
+        let mayPublish = members.strings("allow")?.contains(Array("pub".utf8)) == true
         let details = RoomDetails(info: try info(members), data: try bytes(members, "data"), mayPublish: mayPublish)
         return details.isEmpty ? nil : details
     }
@@ -108,7 +108,7 @@ extension TokenClaims {
             names = subscriptions.names.sorted().map { Array($0.utf8) }
         }
         if names.isEmpty, members.has("channels") {
-            guard let list = members.texts("channels") else {
+            guard let list = members.strings("channels") else {
                 throw TokenRefusal(.malformed, "the claim channels must be a list of rooms")
             }
             names = list
@@ -140,20 +140,22 @@ extension TokenClaims {
     /// A member's own name may contain dots, as in `https://example.org/roles`. Otherwise dots select nested members,
     /// as in `realm_access.roles`.
     private mutating func readRoles(_ members: JSONMembers, in name: String) {
-        var (place, member) = (members, name)
-        while !place.has(member) {
-            guard let point = member.firstIndex(of: "."), let inner = place.object(String(member[..<point])) else {
+        var (object, member) = (members, name)
+        while !object.has(member) {
+            guard let dot = member.firstIndex(of: "."), let inner = object.object(String(member[..<dot])) else {
                 return
             }
-            (place, member) = (inner, String(member[member.index(after: point)...]))
+            (object, member) = (inner, String(member[member.index(after: dot)...]))
         }
-        guard let texts = place.texts(member), texts.count <= TokenClaims.countMax else {
-            return ignored.append("the roles in \(name), which is not a list of at most \(TokenClaims.countMax) strings")
+        guard let strings = object.strings(member), strings.count <= TokenClaims.countMax else {
+            return ignored.append(
+                "the roles in \(name), which is not a list of at most \(TokenClaims.countMax) strings"
+            )
         }
-        roles = texts.map { String(decoding: $0, as: UTF8.self) }
+        roles = strings.map { String(decoding: $0, as: UTF8.self) }
     }
 
-    private mutating func readRights(_ members: JSONMembers) {
+    private mutating func readPermissions(_ members: JSONMembers) {
         guard members.has("caps") else { return }
         guard let rows = members.objects("caps") else {
             return ignored.append("the claim caps, which is not a list of objects")
@@ -161,15 +163,17 @@ extension TokenClaims {
         for row in rows {
             let match = row.string("match") ?? ""
             guard ["", "wildcard"].contains(match) else {
-                ignored.append("permissions from caps.match = \"\(match.prefix(20))\", which can only be \"wildcard\" here")
+                ignored.append(
+                    "permissions from caps.match = \"\(match.prefix(20))\", which can only be \"wildcard\" here"
+                )
                 continue
             }
-            guard let channels = row.texts("channels"), rights.count + channels.count <= TokenClaims.countMax else {
+            guard let channels = row.strings("channels"), rights.count + channels.count <= TokenClaims.countMax else {
                 ignored.append("permissions from caps.channels, which is not a list, or has too many rooms")
                 continue
             }
             var actions: Set<Action> = []
-            for word in row.texts("allow") ?? [] {
+            for word in row.strings("allow") ?? [] {
                 if word == Array("sub".utf8) { actions.insert(.read) }
                 if word == Array("pub".utf8) { actions.insert(.publish) }
                 if word == Array("prs".utf8) { actions.insert(.presence) }
@@ -177,7 +181,7 @@ extension TokenClaims {
             let special = Array((match.isEmpty ? #"\*?[]"# : #"\?[]"#).utf8)
             for name in channels where !name.isEmpty {
                 let pattern = name.flatMap { special.contains($0) ? [UInt8(ascii: "\\"), $0] : [$0] }
-                rights.append(RoomRight(pattern: Glob(pattern), actions: actions))
+                rights.append(RoomPermission(pattern: Glob(pattern), actions: actions))
             }
         }
     }

@@ -42,7 +42,7 @@ package final class TokenKeys: TokenVerifier {
     /// Allows for clock skew, because a token may be used as soon as it is issued.
     private static let leeway: Timestamp = 60_000
     /// How long a new key may take to appear at the JWKS URL after the first token that it signed.
-    private static let timeout: Timestamp = 60_000
+    private static let keyFetchGrace: Timestamp = 60_000
     /// The maximum number of keys that are tried for a token that names none.
     private static let triesMax = 8
 
@@ -105,7 +105,7 @@ package final class TokenKeys: TokenVerifier {
             missing.since[name] = time
             return time
         }
-        return TokenRefusal(reason, text, remedy: time < since + TokenKeys.timeout ? .timeout : .newToken)
+        return TokenRefusal(reason, text, remedy: time < since + TokenKeys.keyFetchGrace ? .retryLater : .newToken)
     }
 
     package func verify(_ token: ArraySlice<UInt8>, at time: Timestamp) throws(TokenRefusal) -> TokenClaims {
@@ -123,7 +123,7 @@ package final class TokenKeys: TokenVerifier {
         if let start = try TokenClaims.time(members, "nbf"), start > time + TokenKeys.leeway {
             throw TokenRefusal(.early, "the token is not valid yet: nbf")
         }
-        if !rules.audience.isEmpty, members.texts("aud")?.contains(Array(rules.audience.utf8)) != true {
+        if !rules.audience.isEmpty, members.strings("aud")?.contains(Array(rules.audience.utf8)) != true {
             throw TokenRefusal(.audience, "the token is for another audience: aud")
         }
         if !rules.issuer.isEmpty, members.string("iss") != rules.issuer {

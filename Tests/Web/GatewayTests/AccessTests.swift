@@ -84,7 +84,7 @@ struct AccessTests {
         )
         var (reader, guest) = (TokenClaims(), TokenClaims())
         reader.roles = ["reader"]
-        guest.rights = [RoomRight(pattern: Glob(Array("news".utf8)), actions: [.read])]
+        guest.rights = [RoomPermission(pattern: Glob(Array("news".utf8)), actions: [.read])]
         for claims in [reader, guest] {
             #expect(Access.decide(Identity(claims), .read, RoomName("news"), under: rules) == nil)
             #expect(Access.decide(Identity(claims), .publish, RoomName("news"), under: rules) == .publishRole)
@@ -92,53 +92,55 @@ struct AccessTests {
     }
 
     /// One way to read a room: a request, and the kind of connection to send it on.
-    private struct Door: Sendable {
+    private struct ReadPath: Sendable {
         var name: String
         var path = "/connection/websocket"
         var connect = "{}"
         var ask: @Sendable (_ room: String) -> String = { _ in "" }
     }
 
-    private static let doors = [
-        Door(name: "subscribe") { #"{"id":2,"subscribe":{"channel":"\#($0)"}}"# },
-        Door(name: "subscribe from the beginning") {
+    private static let readPaths = [
+        ReadPath(name: "subscribe") { #"{"id":2,"subscribe":{"channel":"\#($0)"}}"# },
+        ReadPath(name: "subscribe from the beginning") {
             #"{"id":2,"subscribe":{"channel":"\#($0)","recover":true}}"#
         },
-        Door(name: "subscribe with a cursor") { #"{"id":2,"subscribe":{"channel":"\#($0)","ack":{"cursor":"c"}}}"# },
-        Door(name: "history") { #"{"id":2,"history":{"channel":"\#($0)","limit":5}}"# },
-        Door(name: "ack") { #"{"id":2,"ack":{"channel":"\#($0)","offset":1,"epoch":"abc0"}}"# },
-        Door(name: "connect.subs", connect: ##"{"subs":{"#bob":{"recover":true,"epoch":"abc0"}}}"##),
-        Door(name: "/ws join", path: "/ws") { #"{"type":"join","room":"\#($0)"}"# },
-        Door(name: "/ws room", path: "/ws?room=%23bob"),
+        ReadPath(name: "subscribe with a cursor") {
+            #"{"id":2,"subscribe":{"channel":"\#($0)","ack":{"cursor":"c"}}}"#
+        },
+        ReadPath(name: "history") { #"{"id":2,"history":{"channel":"\#($0)","limit":5}}"# },
+        ReadPath(name: "ack") { #"{"id":2,"ack":{"channel":"\#($0)","offset":1,"epoch":"abc0"}}"# },
+        ReadPath(name: "connect.subs", connect: ##"{"subs":{"#bob":{"recover":true,"epoch":"abc0"}}}"##),
+        ReadPath(name: "/ws join", path: "/ws") { #"{"type":"join","room":"\#($0)"}"# },
+        ReadPath(name: "/ws room", path: "/ws?room=%23bob"),
     ]
 
     @Test("every way of reading serves a user's own room, and none exposes another user's")
-    func everyDoor() async throws {
+    func everyReadPath() async throws {
         let node = try await TestNode.start { $0.broadcastRoom = "" }
         await node.publish("#bob", #""secret""#)
-        for door in AccessTests.doors {
+        for readPath in AccessTests.readPaths {
             for user in ["carl", "", "bob"] {
                 let client = try RawClient(port: node.port)
-                let query = (door.path.contains("?") ? "&" : "?") + "user=" + user
-                #expect(client.upgrade(door.path + query) == 101)
+                let query = (readPath.path.contains("?") ? "&" : "?") + "user=" + user
+                #expect(client.upgrade(readPath.path + query) == 101)
                 var said: [String] = []
-                if !door.path.hasPrefix("/ws") {
-                    client.say(#"{"id":1,"connect":\#(door.connect)}"#)
+                if !readPath.path.hasPrefix("/ws") {
+                    client.say(#"{"id":1,"connect":\#(readPath.connect)}"#)
                     said.append(client.text() ?? "")
                 }
-                let question = door.ask("#bob")
+                let question = readPath.ask("#bob")
                 if !question.isEmpty { client.say(question) }
                 // A live publication, followed by a sentinel that the client does receive.
                 await node.publish("#bob", #""later secret""#)
-                client.say(door.path.hasPrefix("/ws") ? #"{"type":"ping"}"# : #"{"id":9,"ping":{}}"#)
+                client.say(readPath.path.hasPrefix("/ws") ? #"{"type":"ping"}"# : #"{"id":9,"ping":{}}"#)
                 while let text = client.text() {
                     said.append(text)
                     if text.hasPrefix(#"{"id":9,"#) || text == #"{"type":"pong"}"# { break }
                 }
                 let isRead = said.contains { $0.contains("secret") }
-                #expect(isRead == (user == "bob"), "\(door.name) as \"\(user)\": \(said)")
-                if user != "bob", door.name != "connect.subs" {
-                    #expect(said.contains { $0.contains(#""code":103"#) }, "\(door.name): \(said)")
+                #expect(isRead == (user == "bob"), "\(readPath.name) as \"\(user)\": \(said)")
+                if user != "bob", readPath.name != "connect.subs" {
+                    #expect(said.contains { $0.contains(#""code":103"#) }, "\(readPath.name): \(said)")
                 }
             }
         }

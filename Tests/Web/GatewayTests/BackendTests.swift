@@ -242,7 +242,7 @@ struct BackendTests {
     }
 
     @Test("ignored permissions are logged, and the client is accepted")
-    func ignoredRights() async throws {
+    func ignoredPermissions() async throws {
         let data = String(repeating: "x", count: 70_000)
         let backend = try HookServer { _ in
             HookServer.response(#"{"result":{"user":"ann","caps":[{"match":"regex"}],"data":"\#(data)"}}"#)

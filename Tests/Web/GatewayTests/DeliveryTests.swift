@@ -491,7 +491,7 @@ struct DeliveryTests {
     }
 
     @Test("each reply frees a slot for another request, whatever its kind")
-    func answersMakeRoom() async throws {
+    func repliesFreeSlots() async throws {
         var closed = GatewayNamespace(prefix: Array("closed:".utf8))
         closed.anonymousPublish = false
         let node = try await TestNode.start { [closed] in

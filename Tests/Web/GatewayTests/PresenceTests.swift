@@ -21,7 +21,7 @@ struct PresenceTests {
         tokens.add("ann-desk", user: "ann", for: "$desk")
         tokens.claims["ann-desk"]?.details[RoomName("$desk")] = RoomDetails(mayPublish: true)
         tokens.add("porter", user: "porter")
-        tokens.claims["porter"]?.rights = [RoomRight(pattern: Glob(Array("$plan".utf8)), actions: [.presence])]
+        tokens.claims["porter"]?.rights = [RoomPermission(pattern: Glob(Array("$plan".utf8)), actions: [.presence])]
         return tokens
     }()
 
@@ -278,18 +278,18 @@ struct PresenceTests {
             SessionID(slot: 1, generation: 1), SessionID(slot: 2, generation: 1), SessionID(slot: 3, generation: 1)
         )
         let large = [UInt8](repeating: 0, count: 1 << 20)
-        pushes.owe(pushes.keep([[1]]), of: RoomName("a"), to: early)
-        pushes.owe(pushes.keep(Array(repeating: large, count: 16)), of: RoomName("b"), to: late)
+        pushes.enqueue(pushes.keep([[1]]), of: RoomName("a"), to: early)
+        pushes.enqueue(pushes.keep(Array(repeating: large, count: 16)), of: RoomName("b"), to: late)
         var frames = 0
         let outcomes = [early, late].map { session in
-            pushes.pay(session) { _ in
+            pushes.flush(session) { _ in
                 frames += 1
                 return true
             }
         }
         #expect(outcomes == [false, true] && frames == 16 && pushes.isEmpty)
-        for number in 0...4096 { pushes.owe(pushes.keep([[1]]), of: RoomName("\(number % 2)"), to: busy) }
-        let goesOn = pushes.pay(busy) { _ in false }
+        for number in 0...4096 { pushes.enqueue(pushes.keep([[1]]), of: RoomName("\(number % 2)"), to: busy) }
+        let goesOn = pushes.flush(busy) { _ in false }
         #expect(!goesOn)
     }
 }

@@ -30,7 +30,7 @@ struct RedeliveryTests {
         redelivery.refuse(because: [], at: at(102))
         #expect(redelivery.due == at(103))
         redelivery.settle(upTo: 7, at: at(102))
-        #expect(redelivery.due == .distantFuture && redelivery.complaint == nil)
+        #expect(redelivery.due == .distantFuture && redelivery.nackReason == nil)
     }
 
     /// Returns a consumer that has been given the messages 1 and 2 of the room, whose epoch is abc0.

@@ -219,7 +219,7 @@ struct TokenTests {
     private struct LateKeys: TokenVerifier {
         func verify(_ token: ArraySlice<UInt8>, at time: Timestamp) throws(TokenRefusal) -> TokenClaims {
             if token.elementsEqual("known".utf8) { return TokenClaims() }
-            throw TokenRefusal(.key, "there is no key", remedy: .timeout)
+            throw TokenRefusal(.key, "there is no key", remedy: .retryLater)
         }
     }
 

@@ -56,10 +56,10 @@ import Testing
                 return refusal?.remedy
             }
         }
-        #expect(try remedies("", true) == [.timeout, .timeout, .newToken])
+        #expect(try remedies("", true) == [.retryLater, .retryLater, .newToken])
         #expect(try remedies("", false) == [.nothing, .nothing, .nothing])
         // Issuers may give a new key the name of the old one, or none.
-        #expect(try remedies("the key before", true) == [.timeout, .timeout, .newToken])
+        #expect(try remedies("the key before", true) == [.retryLater, .retryLater, .newToken])
     }
 
     @Test("refusals stay temporary while the key URL is down, but an expired token is refused immediately")
@@ -70,9 +70,9 @@ import Testing
             let token = Array(try token(claims).utf8)[...]
             return #expect(throws: TokenRefusal.self) { try keys.verify(token, at: Self.now + seconds * 1000) }?.remedy
         }
-        #expect(try remedy("{}", after: 0) == .timeout)
+        #expect(try remedy("{}", after: 0) == .retryLater)
         keys.waitLonger()
-        #expect(try remedy("{}", after: 70) == .timeout)
+        #expect(try remedy("{}", after: 70) == .retryLater)
         #expect(try remedy("{}", after: 131) == .newToken)
         #expect(try remedy(#"{"exp":1}"#, after: 0) == .newToken)
     }

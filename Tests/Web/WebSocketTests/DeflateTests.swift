@@ -111,7 +111,10 @@ struct DeflateTests {
         #expect(small.count * 5 < repetitive.count, "more than 80 % saved")
         let noise = (0..<5000).map { _ in UInt8(truncatingIfNeeded: random.next()) }
         #expect(noise.withUnsafeBytes { deflater.deflate($0) } == nil)
-        #expect(repetitive.withUnsafeBytes { deflater.deflate($0) } == small, "each message is compressed independently")
+        #expect(
+            repetitive.withUnsafeBytes { deflater.deflate($0) } == small,
+            "each message is compressed independently"
+        )
     }
 
     @Test("a message that inflates beyond the limit is refused without allocating the memory")

@@ -35,7 +35,8 @@ extension TableCall {
             var page = MapRequest()
             var key: [UInt8] = []
             let fields = [
-                ("limit", "a whole number"), ("cursor", "the cursor in the previous page's result"), ("key", "a string"),
+                ("limit", "a whole number"), ("cursor", "the cursor in the previous page's result"),
+                ("key", "a string"),
             ]
             channel = try ServerAPI.readRoom(body, limits, fields) { (name, reader) throws(JSONError) in
                 switch name {
@@ -65,7 +66,8 @@ extension TableCall {
             fields += [
                 ("data", "JSON with at most 64 levels"), ("b64data", "a base64 string, with padding"),
                 ("key_mode", #""if_new" or "if_exists""#), ("ttl_ms", "a whole number of milliseconds, such as 5000"),
-                ("tags", "an object whose values are strings"), ("delta", "true or false"), ("version", "a whole number"),
+                ("tags", "an object whose values are strings"), ("delta", "true or false"),
+                ("version", "a whole number"),
                 ("version_epoch", "a string"),
             ]
         }

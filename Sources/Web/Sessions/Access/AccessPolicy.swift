@@ -35,8 +35,9 @@ struct AccessPolicy {
     func refusal(of action: Action, in room: RoomName, by identity: Identity) -> ClientError? {
         let rules = context.namespaces[context.namespaces.row(of: room)]
         // Dead letters originate in a room with different rules, so no namespace grants access to them.
-        let isLetters = context.configuration.deadLetterRooms.contains(room)
-        guard let reason = Access.decide(identity, action, room, under: isLetters ? .tokensOnly : rules.access) else {
+        let isDeadLetterRoom = context.configuration.deadLetterRooms.contains(room)
+        guard let reason = Access.decide(identity, action, room, under: isDeadLetterRoom ? .tokensOnly : rules.access)
+        else {
             return nil
         }
         context.metrics.refuse(reason)

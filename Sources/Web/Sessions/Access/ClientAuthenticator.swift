@@ -152,7 +152,7 @@ extension TokenRefusal {
         switch remedy {
         case .nothing: nil
         case .newToken: .tokenExpired
-        case .timeout: ClientError(code: 100, message: "try again: \(text)", isTemporary: true)
+        case .retryLater: ClientError(code: 100, message: "try again: \(text)", isTemporary: true)
         }
     }
 
@@ -169,7 +169,7 @@ extension TokenRefusal {
         switch remedy {
         case .nothing: Disconnect(code: Disconnect.invalidToken.code, reason: "invalid token: \(text)")
         case .newToken: .expired
-        case .timeout: Disconnect(code: Disconnect.serverError.code, reason: text)
+        case .retryLater: Disconnect(code: Disconnect.serverError.code, reason: text)
         }
     }
 }

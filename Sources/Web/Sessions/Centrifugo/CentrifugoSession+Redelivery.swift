@@ -8,7 +8,7 @@ import Rooms
 /// dead-letter room. The session keeps no messages for this: it reads them from the room's history.
 extension CentrifugoSession {
     /// Tags the request numbers used for redelivery. The low 32 bits identify the request.
-    static let redeliveryMark: UInt64 = 1 << 34
+    static let redeliveryTag: UInt64 = 1 << 34
 
     var nextRedelivery: Instant { redeliveries.values.reduce(.distantFuture) { min($0, $1.due) } }
 
@@ -73,7 +73,7 @@ extension CentrifugoSession {
     }
 
     private func ask(about room: HubRoomID) -> RequestToken {
-        let number = CentrifugoSession.redeliveryMark | edge.nextRequestNumber()
+        let number = CentrifugoSession.redeliveryTag | edge.nextRequestNumber()
         change(redeliveryIn: room) { $0.ask(number) }
         asked()
         return RequestToken(session: id, command: number)
@@ -94,7 +94,7 @@ extension CentrifugoSession {
         let publication = page.publications.first { !$0.isStale(at: edge.wall) }
         let gone = min(known.handed, publication.map { $0.offset - 1 } ?? page.publications.last?.offset ?? .max)
         guard let publication, gone <= known.settled else { return giveUp(upTo: gone, membership) }
-        guard !known.isExhausted else { return bury(publication, page.epoch, membership, known) }
+        guard !known.isExhausted else { return writeDeadLetter(publication, page.epoch, membership, known) }
         storeFailures(of: known, in: room)
         change(redeliveryIn: room) { $0.repeated(at: edge.now) }
         var again = edge.dispatcher.outgoing(publication, epoch: page.epoch)
@@ -104,14 +104,19 @@ extension CentrifugoSession {
         send { PushEncoder.appendPublication(channel: membership.name.bytes, again, as: format, to: &$0) }
     }
 
-    private func bury(_ publication: Publication, _ epoch: UInt64, _ membership: Membership, _ known: Redelivery) {
+    private func writeDeadLetter(
+        _ publication: Publication,
+        _ epoch: UInt64,
+        _ membership: Membership,
+        _ known: Redelivery
+    ) {
         let user = identity.isAuthenticated ? identity.user : []
         let letter = DeadLetter(
             room: membership.name.bytes,
             consumer: membership.cursor[...],
             user: user[...],
             attempts: UInt64(known.attempts),
-            reason: known.complaint?[...],
+            reason: known.nackReason?[...],
             hasDisconnected: known.hasDisconnected,
             publication: edge.dispatcher.outgoing(publication, epoch: epoch)
         )

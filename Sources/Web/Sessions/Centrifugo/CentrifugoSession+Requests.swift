@@ -7,7 +7,7 @@ import Rooms
 /// The commands `publish`, `history` and `ack`.
 extension CentrifugoSession {
     /// Combined with the command id to tag the request number of a publish that was sent as an `rpc` command.
-    static let callMark: UInt64 = 1 << 35
+    static let callTag: UInt64 = 1 << 35
 
     func publish(_ id: UInt32, _ request: PublishRequest, isCall: Bool = false) {
         guard request.unsupported.isEmpty else {
@@ -23,7 +23,7 @@ extension CentrifugoSession {
         if let refusal = publishRefusal(of: room, bytes: request.data.count, isKeyed: isKeyed) {
             return reply(id, refusal)
         }
-        let token = RequestToken(session: self.id, command: UInt64(id) | (isCall ? CentrifugoSession.callMark : 0))
+        let token = RequestToken(session: self.id, command: UInt64(id) | (isCall ? CentrifugoSession.callTag : 0))
         guard !isKeyed else { return publishKey(token, request, from: sender(of: request, in: room)) }
         edge.broker.publish(
             token,

@@ -11,10 +11,10 @@ extension CentrifugoSession {
             authenticate(try edge.authenticator.claims(of: token, of: identity.user))
         } catch {
             // After a temporary error, the SDK retries within the old token's grace period.
-            return error.remedy == .timeout ? reply(id, error.connectError) : close(error.disconnect)
+            return error.remedy == .retryLater ? reply(id, error.connectError) : close(error.disconnect)
         }
         // The roles may have changed. The client is already connected, so it stays even if a new role is at its limit.
-        _ = connection.takePlace(of: identity)
+        _ = connection.acquirePermit(of: identity)
         // The new token may grant fewer permissions. Many backends omit the rooms from a refreshed token, so that alone
         // does not withdraw permission to read them.
         for membership in memberships where !membership.hasToken {

@@ -44,7 +44,7 @@ final class CentrifugoSession: ClientSession {
 
     /// Tags the request numbers of the connect command's rooms, which contain the room's index. Any other request has
     /// the id of its command as its number.
-    private static let connectMark: UInt64 = 1 << 32
+    private static let connectTag: UInt64 = 1 << 32
 
     private var state: State
     /// The connection's id, which others see in its publications.
@@ -225,7 +225,7 @@ final class CentrifugoSession: ClientSession {
             switch error.remedy {
             case .nothing: close(error.disconnect)
             case .newToken: break
-            case .timeout: edge.context.recordRefusal(.credentials, error.text, client: name)
+            case .retryLater: edge.context.recordRefusal(.credentials, error.text, client: name)
             }
             return
         }
@@ -241,7 +241,7 @@ final class CentrifugoSession: ClientSession {
         _ data: [UInt8]
     ) {
         self.request = nil
-        guard connection.takePlace(of: identity) else {
+        guard connection.acquirePermit(of: identity) else {
             // SDKs retry after this code. A dead connection of the user may still be counted.
             return close(Disconnect(code: 3013, reason: "this user or its role has too many connections"))
         }
@@ -263,7 +263,7 @@ final class CentrifugoSession: ClientSession {
         for (row, room) in connecting.rooms.enumerated() {
             var options = room.known.map { SubscribeOptions($0) } ?? SubscribeOptions()
             options.timeout = .endless
-            join(room.name, room.known, options, for: CentrifugoSession.connectMark | UInt64(row), isServerSide: true)
+            join(room.name, room.known, options, for: CentrifugoSession.connectTag | UInt64(row), isServerSide: true)
         }
         edge.timers.arm(connection, at: connecting.deadline)
     }
@@ -429,12 +429,12 @@ final class CentrifugoSession: ClientSession {
         var stay = Membership.Stay.none
         if let row = memberships.firstIndex(where: { $0.name == name }) {
             guard memberships[row].isServerSide else { return reply(id, .alreadySubscribed) }
-            stay = giveWay(row)
+            stay = takeOver(row)
             options.takesOver = true
         } else if clientSideRooms >= edge.configuration.roomsPerConnection {
             return reply(id, RequestError.tooManySubscriptions.clientError)
         }
-        join(name, request, options, for: UInt64(id), isServerSide: false, token, stay)
+        join(name, request, options, for: UInt64(id), isServerSide: false, token: token, stay: stay)
     }
 
     private func join(
@@ -443,8 +443,8 @@ final class CentrifugoSession: ClientSession {
         _ options: SubscribeOptions,
         for number: UInt64,
         isServerSide: Bool,
-        _ token: TokenClaims? = nil,
-        _ stay: Membership.Stay = .none
+        token: TokenClaims? = nil,
+        stay: Membership.Stay = .none
     ) {
         var options = options
         var membership = membership(name, for: number, isServerSide: isServerSide)
@@ -472,8 +472,8 @@ final class CentrifugoSession: ClientSession {
 
     override func joined(_ number: UInt64, _ name: RoomName, _ result: Result<Hubs.SubscribeResult, RequestError>) {
         if number == CentrifugoSession.givenNumber { return joinedForBackend(name, result) }
-        if number & CentrifugoSession.connectMark != 0 {
-            return connectRoomAnswered(Int(number ^ CentrifugoSession.connectMark), name, result)
+        if number & CentrifugoSession.connectTag != 0 {
+            return connectRoomAnswered(Int(number ^ CentrifugoSession.connectTag), name, result)
         }
         let id = UInt32(number)
         switch result {
@@ -559,7 +559,7 @@ final class CentrifugoSession: ClientSession {
 
     override func left(_ room: HubRoomID) { if !redeliveries.isEmpty { endRedelivery(in: room) } }
 
-    override func wasHanded(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 {
+    override func willDeliver(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 {
         redeliveries.isEmpty ? 0 : watch(offset, in: room, isStale: isStale)
     }
 
@@ -576,7 +576,7 @@ final class CentrifugoSession: ClientSession {
                 var options = SubscribeOptions()
                 options.timeout = .endless
                 var renewed = membership
-                (renewed.pending, renewed.room, renewed.isPromised) = (CentrifugoSession.connectMark, -1, false)
+                (renewed.pending, renewed.room, renewed.isPromised) = (CentrifugoSession.connectTag, -1, false)
                 return join(renewed, options)
             }
             // The client has to reconnect with its positions.
@@ -639,12 +639,12 @@ final class CentrifugoSession: ClientSession {
     // MARK: Broker replies
 
     override func published(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {
-        if number & CentrifugoSession.redeliveryMark != 0 { return deadLetterWasPublished(number, result) }
+        if number & CentrifugoSession.redeliveryTag != 0 { return deadLetterWasPublished(number, result) }
         let id = UInt32(truncatingIfNeeded: number)
         switch result {
         case .success(let outcome):
             guard let accepted = outcome.accepted else { return reply(id, outcome.clientError) }
-            if number & CentrifugoSession.callMark != 0 {
+            if number & CentrifugoSession.callTag != 0 {
                 let (position, isDuplicate) = accepted
                 let result = ServerResult.publish(
                     epoch: position?.epoch,
@@ -668,7 +668,7 @@ final class CentrifugoSession: ClientSession {
     }
 
     override func historyAnswered(_ number: UInt64, _ result: Result<Hubs.HistoryResult, RequestError>) {
-        if number & CentrifugoSession.redeliveryMark != 0 { return overdueMessageWasRead(number, result) }
+        if number & CentrifugoSession.redeliveryTag != 0 { return overdueMessageWasRead(number, result) }
         let id = UInt32(number)
         switch result {
         case .success(let page):

@@ -44,7 +44,11 @@ final class AdmissionControl {
         if admission == .refused, isLast || !refused.increment(upTo: AdmissionControl.refusedMax) {
             context.metrics.refusedByStatus[HTTPStatus.serviceUnavailable.rawValue, default: 0] += 1
             if !isDraining {
-                context.recordRefusal(.limit, "the node has no capacity for more connections", client: stream.peerAddress)
+                context.recordRefusal(
+                    .limit,
+                    "the node has no capacity for more connections",
+                    client: stream.peerAddress
+                )
             }
             return nil
         }

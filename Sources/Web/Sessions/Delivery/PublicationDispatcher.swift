@@ -136,7 +136,7 @@ final class PublicationDispatcher {
     func deliver(_ publication: Publication, room: HubRoomID, to session: ClientSession) {
         let record = record(of: room)
         let isStale = publication.isStale(at: context.wall)
-        let attempt = session.wasHanded(publication.offset, in: room, isStale: isStale)
+        let attempt = session.willDeliver(publication.offset, in: room, isStale: isStale)
         if isStale { return context.metrics.drop(record.deliveryClass, .stale) }
         if session.isPaused(room) { return }
         if record.countsDeliveries { count(in: room) { $0.delivered += 1 } }

@@ -33,7 +33,7 @@ struct Redelivery {
     /// How many times the first unacknowledged message has been sent.
     private(set) var attempts = 1
     /// The reason in the consumer's `nack` of the last attempt. Nil if it did not respond.
-    private(set) var complaint: [UInt8]?
+    private(set) var nackReason: [UInt8]?
     /// The last attempt was made in an earlier subscription of the consumer.
     private(set) var hasDisconnected = false
     private(set) var due = Instant.distantFuture
@@ -67,14 +67,14 @@ struct Redelivery {
 
     mutating func settle(upTo offset: UInt64, at now: Instant) {
         guard offset > settled else { return }
-        (settled, attempts, complaint, request, hasDisconnected) = (offset, 1, nil, nil, false)
+        (settled, attempts, nackReason, request, hasDisconnected) = (offset, 1, nil, nil, false)
         due = handed > settled ? now + backoff : .distantFuture
     }
 
     /// Handles a `nack` of the first unacknowledged message, which is redelivered after a tenth of the backoff.
     mutating func refuse(because reason: [UInt8], at now: Instant) {
         guard request == nil else { return }
-        complaint = reason
+        nackReason = reason
         due = min(due, now + Interval(nanoseconds: backoff.nanoseconds / 10))
     }
 
@@ -85,6 +85,6 @@ struct Redelivery {
 
     mutating func repeated(at now: Instant) {
         attempts += 1
-        (request, complaint, due) = (nil, nil, now + backoff)
+        (request, nackReason, due) = (nil, nil, now + backoff)
     }
 }

@@ -55,14 +55,14 @@ package final class RoomForwarder {
 
     private enum Number: UInt64 {
         case room = 1
-        case letters = 2
-        case burial = 3
+        case deadLetters = 2
+        case deadLetterWrite = 3
     }
 
     private static let batch = (count: 100, bytes: 256 << 10)
     private static let firstPause = Interval.milliseconds(250)
     private static let longestPause = Interval.seconds(30)
-    private static let lettersMax = 10_000
+    private static let deadLettersMax = 10_000
     /// A cursor that is not stored for days stops holding messages, because its webhook has probably been removed.
     private static let renewal = Interval.seconds(3600)
     static let retry = MessageBody(payload: Array(#""retry""#.utf8)[...]).encoded()[...]
@@ -82,7 +82,7 @@ package final class RoomForwarder {
     private var open: Deque<(offset: UInt64, event: ForwardedEvent?)> = []
     private var missed: UInt64 = 0
     private var retries: Deque<Retry> = []
-    private var lastLetter: UInt64 = 0
+    private var lastDeadLetter: UInt64 = 0
     /// A request to the receiver or the broker is in flight. There is only one at a time, to preserve order.
     private var isBusy = false
     /// How often the first unacknowledged message has failed.
@@ -90,11 +90,11 @@ package final class RoomForwarder {
     /// The messages up to this offset failed as a batch. They are retried one by one to isolate the bad one.
     private var suspectsUpTo: UInt64 = 0
     private var nextAttempt = Instant.zero
-    private var nextLetterRead = Instant.zero
+    private var nextDeadLetterRead = Instant.zero
     private var nextRenewal = Instant.zero
     private var backlogBytes = 0
     /// Dead letters alternate with new messages, so that a busy room cannot starve them.
-    private var isLettersTurn = false
+    private var isDeadLetterTurn = false
 
     package init(
         _ settings: Settings,
@@ -144,7 +144,7 @@ package final class RoomForwarder {
         holding.backlogLimit = settings.backlogLimit
         edge.broker.subscribe(token(.room, opened), room: settings.room, options: holding)
         if settings.attempts != nil {
-            edge.broker.subscribe(token(.letters, opened), room: letterRoom, options: options)
+            edge.broker.subscribe(token(.deadLetters, opened), room: letterRoom, options: options)
         }
         edge.calledBroker()
     }
@@ -153,7 +153,7 @@ package final class RoomForwarder {
         guard let closed = session.take() else { return }
         edge.broker.closeSession(closed)
         edge.calledBroker()
-        (subscriptions, open, retries, missed, lastLetter) = ([:], [], [], 0, 0)
+        (subscriptions, open, retries, missed, lastDeadLetter) = ([:], [], [], 0, 0)
         (isBusy, failures, suspectsUpTo, nextAttempt) = (false, 0, 0, edge.now + RoomForwarder.firstPause)
     }
 
@@ -182,8 +182,8 @@ package final class RoomForwarder {
             case .publications(session, let room, let publications): take(publications, in: room)
             case .gap(session, let room, let gap): note(gap, in: room)
             case .resubscribe(session, _): stop()
-            case .published(let token, let result) where token.session == session: buried(result)
-            case .channels(let token, let result) where token.session == session: letterWasRead(result)
+            case .published(let token, let result) where token.session == session: deadLetterWasWritten(result)
+            case .channels(let token, let result) where token.session == session: deadLetterWasRead(result)
             default: break
             }
         }
@@ -209,8 +209,8 @@ package final class RoomForwarder {
             for publication in publications where MessageBody.key(of: publication.body) == nil {
                 retries.append(Retry(offset: publication.offset))
             }
-            lastLetter = publications.last?.offset ?? lastLetter
-            return acknowledgeLetters()
+            lastDeadLetter = publications.last?.offset ?? lastDeadLetter
+            return acknowledgeDeadLetters()
         }
         for publication in publications {
             let outgoing = edge.dispatcher.outgoing(publication, epoch: source.epoch)
@@ -255,14 +255,17 @@ package final class RoomForwarder {
     private func advance() {
         guard let session, !isBusy else { return }
         if open.first?.event == nil { settle(upTo: open.prefix { $0.event == nil }.last?.offset) }
-        let retry = nextLetterRead <= edge.now ? retries.first : nil
-        if !open.isEmpty, nextAttempt <= edge.now, retry == nil || !isLettersTurn {
-            isLettersTurn = true
+        let retry = nextDeadLetterRead <= edge.now ? retries.first : nil
+        if !open.isEmpty, nextAttempt <= edge.now, retry == nil || !isDeadLetterTurn {
+            isDeadLetterTurn = true
             return sendOpen(in: session)
         }
         guard let retry else { return }
-        (isBusy, isLettersTurn) = (true, false)
-        edge.broker.table(token(.letters, session), query: TableQuery(room: letterRoom, after: retry.after, limit: 1))
+        (isBusy, isDeadLetterTurn) = (true, false)
+        edge.broker.table(
+            token(.deadLetters, session),
+            query: TableQuery(room: letterRoom, after: retry.after, limit: 1)
+        )
         edge.calledBroker()
     }
 
@@ -283,7 +286,7 @@ package final class RoomForwarder {
             let pause = min(RoomForwarder.firstPause * (1 << UInt64(min(failures - 1, 16))), RoomForwarder.longestPause)
             nextAttempt = edge.now + pause
             guard let most = settings.attempts, failures >= most, events.count == 1 else { return }
-            bury(events[0], because: reason, in: session)
+            writeDeadLetter(events[0], because: reason, in: session)
         }
     }
 
@@ -313,7 +316,7 @@ package final class RoomForwarder {
 
     // MARK: Dead letters
 
-    private func bury(_ event: ForwardedEvent, because reason: String, in session: SessionID) {
+    private func writeDeadLetter(_ event: ForwardedEvent, because reason: String, in session: SessionID) {
         var tags = Array(#"{"attempts":"\#(failures)","reason":"#.utf8)
         JSONWriter.append(text: reason, to: &tags)
         var letter = MessageBody(payload: event.json[...], tags: (tags + [UInt8(ascii: "}")])[...])
@@ -322,12 +325,12 @@ package final class RoomForwarder {
         let key = Array("\(time)-\(String(repeating: "0", count: 20 - offset.count))\(offset)".utf8)
         letter.key = key
         isBusy = true
-        let terms = TableTerms([.absent(key)], keysMax: RoomForwarder.lettersMax)
-        edge.broker.change(token(.burial, session), PublishCommand(letterRoom, letter, terms))
+        let terms = TableTerms([.absent(key)], keysMax: RoomForwarder.deadLettersMax)
+        edge.broker.change(token(.deadLetterWrite, session), PublishCommand(letterRoom, letter, terms))
         edge.calledBroker()
     }
 
-    private func buried(_ result: Result<PublishOutcome, RequestError>) {
+    private func deadLetterWasWritten(_ result: Result<PublishOutcome, RequestError>) {
         isBusy = false
         if case .failure(let error) = result { return warn("no dead letter was written: \(error.clientError.message)") }
         edge.metrics.forwardsGivenUp += 1
@@ -335,16 +338,16 @@ package final class RoomForwarder {
     }
 
     /// Each dead letter gets one more attempt, and is kept if that fails.
-    private func letterWasRead(_ result: Result<ChannelReply, RequestError>) {
+    private func deadLetterWasRead(_ result: Result<ChannelReply, RequestError>) {
         isBusy = false
         guard let session, case .success(.table(let page)) = result, let retry = retries.first else {
-            nextLetterRead = edge.now + RoomForwarder.firstPause
+            nextDeadLetterRead = edge.now + RoomForwarder.firstPause
             return
         }
         guard let row = page.publications.first, let letter = try? MessageBody(decoding: row.body), let key = letter.key
         else {
             if let next = page.next { retries[0].after = next } else { retries.removeFirst() }
-            return acknowledgeLetters()
+            return acknowledgeDeadLetters()
         }
         retries[0].after = key
         guard row.offset < retry.offset else { return }
@@ -360,7 +363,7 @@ package final class RoomForwarder {
     }
 
     /// A retry request stays unacknowledged until it is complete, so that it survives a failover.
-    private func acknowledgeLetters() {
-        acknowledge(.letters, letterRoom, upTo: retries.first.map { $0.offset - 1 } ?? lastLetter)
+    private func acknowledgeDeadLetters() {
+        acknowledge(.deadLetters, letterRoom, upTo: retries.first.map { $0.offset - 1 } ?? lastDeadLetter)
     }
 }

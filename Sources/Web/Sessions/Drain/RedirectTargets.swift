@@ -35,11 +35,11 @@ package struct RedirectTargets: Equatable, Sendable {
         return other.free > one.free ? other : one
     }
 
-    private func candidate(_ chance: UInt64) -> Target? {
-        var place = chance.multipliedFullWidth(by: total).high
+    private func candidate(_ random: UInt64) -> Target? {
+        var remaining = random.multipliedFullWidth(by: total).high
         for target in targets {
-            if place < UInt64(target.free) { return target }
-            place -= UInt64(target.free)
+            if remaining < UInt64(target.free) { return target }
+            remaining -= UInt64(target.free)
         }
         return nil
     }

@@ -266,7 +266,7 @@ final class HTTPExchange {
     /// Compares the keys in constant time, so that the duration does not reveal where they differ.
     private static func isEqual(_ given: ArraySlice<UInt8>, _ wanted: [UInt8]) -> Bool {
         var difference: UInt8 = given.count == wanted.count ? 0 : 1
-        for (place, byte) in given.enumerated() { difference |= byte ^ wanted[place % wanted.count] }
+        for (index, byte) in given.enumerated() { difference |= byte ^ wanted[index % wanted.count] }
         return difference == 0
     }
 
@@ -453,8 +453,8 @@ final class HTTPExchange {
         let isPlain = head.isPath(HTTPExchange.plainPath)
         var subprotocols = request.subprotocols
         var subprotocol: String?
-        if hasTokens, let token = subprotocols.first(where: { $0.hasPrefix(HTTPExchange.tokenMark) }) {
-            subprotocols.removeAll { $0.hasPrefix(HTTPExchange.tokenMark) }
+        if hasTokens, let token = subprotocols.first(where: { $0.hasPrefix(HTTPExchange.tokenPrefix) }) {
+            subprotocols.removeAll { $0.hasPrefix(HTTPExchange.tokenPrefix) }
             // Browsers want an answer with one of the subprotocols that they have offered.
             subprotocol = isPlain ? subprotocols.first ?? token : token
         }
@@ -490,18 +490,18 @@ final class HTTPExchange {
         do throws(TokenRefusal) {
             if claims == nil, farewell == nil { claims = try self.claims(of: token, mayFollow: !isPlain) }
         } catch {
-            if error.remedy == .timeout { return refuse(.serviceUnavailable, error.text, as: .credentials) }
+            if error.remedy == .retryLater { return refuse(.serviceUnavailable, error.text, as: .credentials) }
             return refuseToken(error.text)
         }
         if farewell == nil, configuration.quota != nil || configuration.clusterQuota != nil {
             let forwarded = head.fields.list("x-forwarded-for").map { String(decoding: $0, as: UTF8.self) }
-            guard connection.takePlace(forwarded: forwarded) else {
+            guard connection.acquirePermit(forwarded: forwarded) else {
                 return refuseSurplus("this address has too many connections")
             }
             let identity = claims.map(Identity.init) ?? Identity(user: user)
             // An SDK without a token may still send one later.
             let mayChange = !isPlain && claims == nil && user.isEmpty
-            guard mayChange || connection.takePlace(of: identity) else {
+            guard mayChange || connection.acquirePermit(of: identity) else {
                 return refuseSurplus("this user or its role has too many connections", user: identity.user)
             }
         }
@@ -614,14 +614,14 @@ final class HTTPExchange {
     }
 
     /// The prefix of a subprotocol that carries a token.
-    private static let tokenMark = "token."
+    private static let tokenPrefix = "token."
 
     /// Returns the token in the request. Programs send it in `Authorization`. Browsers cannot do this for a WebSocket,
     /// so pages offer it as a subprotocol, or have it in a cookie. A token in the URL ends up in proxy logs.
     private func token(_ head: HTTPRequestHead, _ request: UpgradeRequest) throws(HTTPError) -> ArraySlice<UInt8>? {
         if let token = head.credentials("bearer") { return token }
-        if let offered = request.subprotocols.first(where: { $0.hasPrefix(HTTPExchange.tokenMark) }) {
-            return Array(offered.utf8)[HTTPExchange.tokenMark.utf8.count...]
+        if let offered = request.subprotocols.first(where: { $0.hasPrefix(HTTPExchange.tokenPrefix) }) {
+            return Array(offered.utf8)[HTTPExchange.tokenPrefix.utf8.count...]
         }
         let cookie = edge.configuration.tokenCookie + [UInt8(ascii: "=")]
         if cookie.count > 1 {

@@ -37,7 +37,7 @@ package struct ProxyHeader: Equatable, Sendable {
 
     private static func parseSecond(_ bytes: UnsafeRawBufferPointer) throws(Malformed) -> ProxyHeader? {
         guard bytes.count >= 16 else { return nil }
-        func number(_ place: Int) -> Int { Int(bytes[place]) << 8 | Int(bytes[place + 1]) }
+        func number(_ index: Int) -> Int { Int(bytes[index]) << 8 | Int(bytes[index + 1]) }
         let length = 16 + number(14)
         guard bytes[12] == 0x20 || bytes[12] == 0x21 else { throw Malformed() }
         guard bytes.count >= length else { return nil }

@@ -140,7 +140,7 @@ final class PlainSession: ClientSession {
             failure = refusal
         } else if let row = memberships.firstIndex(where: { $0.name == name }) {
             takesOver = memberships[row].isServerSide && !isServerSide
-            if takesOver { stay = giveWay(row) }
+            if takesOver { stay = takeOver(row) }
             failure = takesOver ? nil : .alreadySubscribed
         } else if !isServerSide, clientSideRooms >= edge.configuration.roomsPerConnection {
             failure = RequestError.tooManySubscriptions.clientError

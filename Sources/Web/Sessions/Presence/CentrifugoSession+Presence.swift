@@ -5,7 +5,7 @@ import Rooms
 /// The commands `presence` and `presence_stats`.
 extension CentrifugoSession {
     /// Combined with the command id to tag the request number of `presence_stats`.
-    private static let statsMark: UInt64 = 1 << 32
+    private static let statsTag: UInt64 = 1 << 32
 
     /// Registers the client's presence. Call it after confirming the subscription, because joins and leaves must not
     /// arrive before that.
@@ -24,7 +24,7 @@ extension CentrifugoSession {
         }
         // A reply is never dropped, so it has to fit into the queue.
         let query = page.map { PresenceQuery(room, $0, bytes: edge.configuration.queueBytes / 2) }
-        let number = UInt64(id) | (page == nil ? CentrifugoSession.statsMark : 0)
+        let number = UInt64(id) | (page == nil ? CentrifugoSession.statsTag : 0)
         edge.broker.presence(RequestToken(session: self.id, command: number), query: query ?? PresenceQuery(room: room))
         asked()
     }
@@ -32,7 +32,7 @@ extension CentrifugoSession {
     func presenceAnswered(_ number: UInt64, _ result: Result<PresencePage, PresenceError>) {
         let id = UInt32(truncatingIfNeeded: number)
         switch result {
-        case .success(let page) where number & CentrifugoSession.statsMark != 0:
+        case .success(let page) where number & CentrifugoSession.statsTag != 0:
             send {
                 ReplyEncoder.appendPresenceStats(id: id, clients: page.clients, users: page.users, as: format, to: &$0)
             }

@@ -76,7 +76,7 @@ final class PresenceAnnouncer {
                 guard sent < frames.count else { continue }
                 let numbers = kept ?? backlog.keep(frames)
                 kept = numbers
-                backlog.owe(numbers.dropFirst(sent), of: room, to: id)
+                backlog.enqueue(numbers.dropFirst(sent), of: room, to: id)
             }
         }
     }
@@ -97,7 +97,7 @@ final class PresenceAnnouncer {
                 pushes.cancel(id)
                 continue
             }
-            if !pushes.pay(id, { offer($0, to: session) }) { deferred.close(session, with: .slow) }
+            if !pushes.flush(id, { offer($0, to: session) }) { deferred.close(session, with: .slow) }
         }
         if !pushes.isEmpty { backlog = pushes }
     }

@@ -10,7 +10,7 @@ import WebSocket
 /// fails, they come in bursts larger than a connection's queue. So each frame is stored here once, and connections only
 /// refer to it by number.
 struct PresencePushes {
-    private struct Debt {
+    private struct Unsent {
         var room: RoomName
         var frames: Range<Int>
     }
@@ -19,16 +19,16 @@ struct PresencePushes {
     /// The number of the first frame.
     private var first = 0
     private var bytes = 0
-    private var debts: [SessionID: Deque<Debt>] = [:]
+    private var unsent: [SessionID: Deque<Unsent>] = [:]
 
     private static let bytesMax = 16 << 20
-    private static let debtsMax = 4096
+    private static let unsentMax = 4096
     private static let frameBytes = 8 << 10
 
-    var isEmpty: Bool { debts.isEmpty }
+    var isEmpty: Bool { unsent.isEmpty }
     /// The sessions that wait for frames.
-    var sessions: [SessionID] { debts.keys.sorted { ($0.slot, $0.generation) < ($1.slot, $1.generation) } }
-    func isBehind(_ session: SessionID) -> Bool { debts[session] != nil }
+    var sessions: [SessionID] { unsent.keys.sorted { ($0.slot, $0.generation) < ($1.slot, $1.generation) } }
+    func isBehind(_ session: SessionID) -> Bool { unsent[session] != nil }
 
     /// Returns complete WebSocket frames with many pushes each.
     static func frames<Item>(
@@ -63,35 +63,35 @@ struct PresencePushes {
         return start..<(start + new.count)
     }
 
-    mutating func owe(_ numbers: Range<Int>, of room: RoomName, to session: SessionID) {
-        var owed = debts.removeValue(forKey: session) ?? []
-        if let last = owed.last, last.frames.upperBound == numbers.lowerBound, last.room == room {
-            owed[owed.count - 1].frames = last.frames.lowerBound..<numbers.upperBound
+    mutating func enqueue(_ numbers: Range<Int>, of room: RoomName, to session: SessionID) {
+        var queue = unsent.removeValue(forKey: session) ?? []
+        if let last = queue.last, last.frames.upperBound == numbers.lowerBound, last.room == room {
+            queue[queue.count - 1].frames = last.frames.lowerBound..<numbers.upperBound
         } else {
-            owed.append(Debt(room: room, frames: numbers))
+            queue.append(Unsent(room: room, frames: numbers))
         }
-        debts[session] = owed
+        unsent[session] = queue
     }
 
     /// Offers the session its frames in order, until `take` returns false. Returns false if the session is so far
     /// behind that it cannot get them all.
-    mutating func pay(_ session: SessionID, _ take: ([UInt8]) -> Bool) -> Bool {
-        guard var owed = debts.removeValue(forKey: session) else { return true }
-        guard owed.count <= PresencePushes.debtsMax else { return false }
-        while let number = owed.first?.frames.lowerBound {
+    mutating func flush(_ session: SessionID, _ take: ([UInt8]) -> Bool) -> Bool {
+        guard var queue = unsent.removeValue(forKey: session) else { return true }
+        guard queue.count <= PresencePushes.unsentMax else { return false }
+        while let number = queue.first?.frames.lowerBound {
             guard number >= first else { return false }
             guard take(frames[number - first]) else { break }
-            owed[0].frames.removeFirst()
-            if owed[0].frames.isEmpty { owed.removeFirst() }
+            queue[0].frames.removeFirst()
+            if queue[0].frames.isEmpty { queue.removeFirst() }
         }
-        if !owed.isEmpty { debts[session] = owed }
+        if !queue.isEmpty { unsent[session] = queue }
         return true
     }
 
     /// Drops the session's unsent frames for this room.
-    mutating func cancel(_ room: RoomName, of session: SessionID) { debts[session]?.removeAll { $0.room == room } }
+    mutating func cancel(_ room: RoomName, of session: SessionID) { unsent[session]?.removeAll { $0.room == room } }
 
-    mutating func cancel(_ session: SessionID) { debts[session] = nil }
+    mutating func cancel(_ session: SessionID) { unsent[session] = nil }
 }
 
 extension ClientInfo {

@@ -289,9 +289,9 @@ struct ServerCalls {
         let rules = edge.namespaces.table(edge.namespaces.row(of: room)) ?? TableRules()
         // Otherwise anyone could overwrite other clients' rows.
         guard identity.isBackend || rules.clientKey == .any else { return refuseWithoutKey(identity) }
-        let discardsLetter =
+        let discardsDeadLetter =
             identity.isBackend && request.isRemoval && edge.configuration.deadLetterRooms.contains(room)
-        if !discardsLetter,
+        if !discardsDeadLetter,
             let refusal = edge.policy.publishRefusal(
                 of: room,
                 bytes: request.data.count,

@@ -46,7 +46,7 @@ struct SessionCallHandler {
             answer.report.matched = answer.joining.count
         case .unsubscribe(let channel): answer.report.matched = chosen.count { $0.dismiss(from: RoomName(channel)) }
         case .disconnect(let disconnect): for session in chosen { session.close(disconnect) }
-        case .refresh(let end): for session in chosen { session.moveTokenEnd(to: end) }
+        case .refresh(let end): for session in chosen { session.setTokenExpiry(to: end) }
         case .list(let order, let limit):
             let first = chosen.map { (key: key(of: $0), session: $0) }.sorted { order.precedes($0.key, $1.key) }
             answer.report.list(first.prefix(limit).lazy.map { self.record(of: $0.session) })

@@ -6,7 +6,7 @@ package struct HTTPBodyReader: Sendable {
     /// The maximum number of bytes of chunk extensions and trailers in one body.
     static let overheadLimit = 16 << 10
 
-    private enum Place {
+    private enum State {
         case size
         case sizeExtension
         /// The line feed after the size of a chunk.
@@ -23,7 +23,7 @@ package struct HTTPBodyReader: Sendable {
     /// Nil if the body is sent in chunks.
     private let length: Int?
     private let limit: Int
-    private var place = Place.size
+    private var state = State.size
     /// The number of hexadecimal digits read of the chunk's size.
     private var digits = 0
     /// The size of the current chunk, and then the number of bytes that are left of it.
@@ -59,17 +59,17 @@ package struct HTTPBodyReader: Sendable {
             return [UInt8](raw[..<length])
         }
         while consumed < raw.count {
-            if place == .data {
+            if state == .data {
                 let count = min(left, raw.count - consumed)
                 bytes.append(contentsOf: raw[consumed..<(consumed + count)])
                 consumed += count
                 left -= count
-                if left == 0 { place = .dataReturn }
+                if left == 0 { state = .dataReturn }
                 continue
             }
             let byte = raw[consumed]
             consumed += 1
-            if place == .lastLineFeed {
+            if state == .lastLineFeed {
                 guard byte == Octet.lineFeed else { throw .malformedChunk }
                 return bytes
             }
@@ -79,7 +79,7 @@ package struct HTTPBodyReader: Sendable {
     }
 
     private mutating func step(_ byte: UInt8) throws(HTTPError) {
-        switch place {
+        switch state {
         case .size:
             if let digit = Octet.hexValue(byte) {
                 digits += 1
@@ -88,29 +88,29 @@ package struct HTTPBodyReader: Sendable {
                 left = left << 4 | Int(digit)
             } else {
                 guard digits > 0 else { throw .malformedChunk }
-                place = .sizeExtension
+                state = .sizeExtension
                 guard byte == UInt8(ascii: ";") || Octet.isBlank(byte) || byte == Octet.carriageReturn else {
                     throw .malformedChunk
                 }
-                if byte == Octet.carriageReturn { place = .sizeEnd }
+                if byte == Octet.carriageReturn { state = .sizeEnd }
             }
-        case .sizeExtension: if try isEndOfLine(byte) { place = .sizeEnd }
+        case .sizeExtension: if try isEndOfLine(byte) { state = .sizeEnd }
         case .sizeEnd:
             try expect(Octet.lineFeed, byte)
             guard left <= limit - bytes.count else { throw .bodyTooLarge(limit: limit) }
             digits = 0
-            place = left == 0 ? .trailerStart : .data
+            state = left == 0 ? .trailerStart : .data
         case .dataReturn:
             try expect(Octet.carriageReturn, byte)
-            place = .dataEnd
+            state = .dataEnd
         case .dataEnd:
             try expect(Octet.lineFeed, byte)
-            place = .size
-        case .trailerStart: place = try isEndOfLine(byte) ? .lastLineFeed : .trailer
-        case .trailer: if try isEndOfLine(byte) { place = .trailerEnd }
+            state = .size
+        case .trailerStart: state = try isEndOfLine(byte) ? .lastLineFeed : .trailer
+        case .trailer: if try isEndOfLine(byte) { state = .trailerEnd }
         case .trailerEnd:
             try expect(Octet.lineFeed, byte)
-            place = .trailerStart
+            state = .trailerStart
         case .data, .lastLineFeed: preconditionFailure("read elsewhere")
         }
     }

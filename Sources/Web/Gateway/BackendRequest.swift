@@ -4,7 +4,7 @@ import Primitives
 import Tokens
 
 /// The body of a request to a backend's hook, with the members that Centrifugo's proxies send.
-struct BackendQuestion {
+struct BackendRequest {
     private var members = Array(#"{"client":"#.utf8)
 
     /// - Parameter data: what the client has sent for the application.

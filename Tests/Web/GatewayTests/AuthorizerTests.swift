@@ -13,7 +13,7 @@ import WebSocket
 
 /// Identifying clients without a token, through a backend or a trusted proxy.
 @Suite(.serialized, .ownThread)
-struct AuthorityTests {
+struct AuthorizerTests {
     /// Identifies a client by its cookie, one turn of the loop later.
     private final class Backend: ClientAuthorizer, @unchecked Sendable {
         let loop: Shard
