@@ -110,7 +110,7 @@ class ClientSession {
 
     /// The id by which other clients and backends know the connection.
     var connectionID: [UInt8] { edge.clientIDs.derived(from: id) }
-    /// Subscribes the client at a backend's request. Returns false if it cannot join rooms yet.
+    /// Subscribes the client at a backend's request. Returns false if it is still connecting or a quota refuses it.
     func receive(_ subscription: ServerSubscription) -> Bool { false }
     /// Unsubscribes the client at a backend's request. Returns false if it was not subscribed.
     func dismiss(from room: RoomName) -> Bool { false }

@@ -1,3 +1,4 @@
+import Access
 import ClientProtocol
 import EventLoops
 import Gateway
@@ -21,16 +22,30 @@ private final class OwnEdge: SessionFinder {
     }
 }
 
+/// Admits every client, but none to the namespace `news:`.
+private struct FullNewsQuota: ClusterQuota {
+    private final class Granted: ConnectionPlace {}
+
+    func place(of identity: Identity, insteadOf former: (any ConnectionPlace)?) -> (any ConnectionPlace)? { Granted() }
+
+    func place(inNamespace prefix: [UInt8]) -> (any ConnectionPlace)? {
+        prefix.elementsEqual("news:".utf8) ? nil : Granted()
+    }
+
+    func publishRefusal(of identity: Identity, inNamespace prefix: [UInt8], at now: Instant) -> PolicyRefusal? { nil }
+}
+
 /// Server API calls about connections and scheduled messages, and RPCs from clients to backends.
 @Suite(.serialized, .ownThread)
 struct SessionCallTests {
-    private func start(key: String = "k") async throws -> TestNode {
+    private func start(key: String = "k", quota: FullNewsQuota? = nil) async throws -> TestNode {
         let node = try await TestNode.start { configuration in
             var closed = GatewayNamespace(prefix: Array("closed:".utf8))
             (closed.anonymousSubscribe, closed.anonymousPublish) = (false, false)
             var readable = GatewayNamespace(prefix: Array("news:".utf8))
             readable.anonymousPublish = false
             configuration.namespaces = [closed, readable]
+            configuration.clusterQuota = quota
             (configuration.apiKey, configuration.broadcastRoom) = (Array(key.utf8), "")
         }
         await node.onLoop { _, shard in shard.edge.finder = OwnEdge(shard) }
@@ -73,6 +88,18 @@ struct SessionCallTests {
         #expect(ann.ask(#"{"id":2,"history":{"channel":"closed:a"}}"#, id: 2).contains("103"))
         #expect(try call(node, "channels", "{}").contains("closed:a") == false)
         withExtendedLifetime(bob) {}
+        await node.stop()
+    }
+
+    @Test("subscribe does not count the connections that a namespace's quota refuses")
+    func subscribeOverQuota() async throws {
+        let node = try await start(quota: FullNewsQuota())
+        let ann = try connect(node, "ann").client
+        let plain = try RawClient(port: node.port)
+        try #require(plain.upgrade("/ws?user=ann") == 101)
+        #expect(try call(node, "subscribe", #"{"user":"ann","channel":"news:a"}"#) == counted(0))
+        #expect(try call(node, "subscribe", #"{"user":"ann","channel":"closed:a"}"#) == counted(2))
+        withExtendedLifetime((ann, plain)) {}
         await node.stop()
     }
 

@@ -601,7 +601,7 @@ final class CentrifugoSession: ClientSession {
         var options = SubscribeOptions(subscription.request)
         options.timeout = .endless
         join(given, options)
-        return true
+        return memberships.contains { $0.name == given.name }
     }
 
     override func dismiss(from room: RoomName) -> Bool {

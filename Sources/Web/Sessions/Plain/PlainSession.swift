@@ -199,7 +199,7 @@ final class PlainSession: ClientSession {
         var options = SubscribeOptions(subscription.request)
         options.timeout = .endless
         join(given, options)
-        return true
+        return memberships.contains { $0.name == given.name }
     }
 
     override func dismiss(from room: RoomName) -> Bool {
