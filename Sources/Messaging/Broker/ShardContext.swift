@@ -1,4 +1,3 @@
-import DequeModule
 import Hubs
 import Keys
 import PeerProtocol
@@ -17,61 +16,38 @@ final class ShardContext {
     let hub: Hub
 
     let begunAt: Instant
-    var now: Instant
+    private(set) var now: Instant
     /// The cluster's time, or the time of this node's own clock while there is no agreed time.
-    var wall: Timestamp
+    private(set) var wall: Timestamp
     var random: Xoshiro256
 
-    /// The state of the control group, as far as this shard knows it.
+    /// The state of the control group, as far as this shard knows it. Only `ControlFollower` changes it.
     var control = ControlState()
     /// The settings that this node follows: those that the cluster has agreed on, or else those of its own file.
     var shared: SharedSettings
-    /// Only the control group's shard knows it.
-    var seen = NodesSeen()
-    /// The other nodes, sorted by id.
-    var peers: [Peer]
-    private var links: [(node: NodeID, waiting: any SharedCount)] = []
+    var peers: PeerList
+    var links = LinkQueues()
     /// The logs whose ends may be missing on this node's disk, until they have caught up with their leaders.
-    var doubt: LogDoubt
+    private(set) var doubt: LogDoubt
     /// The condition of this node's disk.
     var disk = DiskCondition.well
     /// This node's memory is almost full.
     var isShortOfMemory = false
 
-    /// The backup for which owners hold back commands, and until when.
-    var hold: (backup: UInt64, until: Instant)?
-
-    var counters = BrokerCounters()
     var outbox = Outbox()
-    /// This shard's messages to itself, in order.
-    var loopback: Deque<ShardMessage> = []
-    /// Relays with unsent commands, and replicas with pending work.
-    var markedRelays: [Relay] = []
-    var markedReplicas: [Replica] = []
-    /// Replicas that could not apply anything because this turn's budget was used up.
-    var skippedReplicas: [Replica] = []
-    /// Relays that wait for room in a link, in the order in which they get it.
-    private var waitingRelays: [Relay] = []
-    /// When the next chunk of a snapshot may be sent.
-    private(set) var transferDue = Instant.zero
+    let agenda = TurnAgenda()
+    var counters = BrokerCounters()
     var busyNames: BusyNames
-    /// The mirrors of the rooms that this shard owns.
-    var mirrors: [KeyMirror] = []
-    /// Pending reads of the log.
-    private var reads: [UInt64: LogReading] = [:]
-    private var lastRead: UInt64 = 0
+    var hold = BackupHold()
+    var transferLimit: TransferRateLimit
+    let mirrors = ActiveMirrors()
+    private var reads = PendingLogReads()
 
-    // Set when the broker is created.
-    var relays: Relays!
-    var replicas: Replicas!
+    // These need the context themselves, so `attach` sets them.
+    private(set) var relays: Relays!
+    private(set) var replicas: Replicas!
     /// Receives the messages that this node sends to itself.
-    unowned var router: (any PeerMessageRouter)!
-
-    struct LogReading {
-        var replica: Replica
-        /// Called with the entries, or with nil if the disk failed.
-        var then: ([Entry]?) -> Void
-    }
+    private unowned var router: MessageRouter!
 
     init(settings: BrokerSettings, now: Instant, wall: Timestamp) {
         precondition(settings.shards <= ShardSet.capacity, "too many shards")
@@ -88,14 +64,29 @@ final class ShardContext {
         busyNames = BusyNames(seed: ~settings.seed)
         // Older members do not understand such votes.
         doubt = settings.agreedFeatureLevel >= FeatureLevel.doubtfulVotes ? settings.doubt : .none
-        peers = settings.nodes.filter { $0.id != settings.node }.map { Peer(id: $0.id) }
+        peers = PeerList(settings.nodes.map(\.id).filter { $0 != settings.node })
+        transferLimit = TransferRateLimit(bytesPerSecond: settings.transferRate)
+    }
+
+    func attach(relays: Relays, replicas: Replicas, router: MessageRouter) {
+        precondition(self.relays == nil, "a context belongs to one broker")
+        self.relays = relays
+        self.replicas = replicas
+        self.router = router
+    }
+
+    func advance(now: Instant, wall: Timestamp) {
+        assert(now >= self.now, "a shard's monotonic time never goes back")
+        self.now = now
+        self.wall = wall
+        hub.advance(now: now)
     }
 
     // MARK: Messages
 
     func send(_ message: PeerMessage, to node: NodeID) {
         guard node != settings.node else { return router.receive(message, from: node) }
-        guard let link = link(to: node) else { return outbox.peers.append(Envelope(node, message)) }
+        guard let link = links[node] else { return outbox.peers.append(Envelope(node, message)) }
         let bytes = message.payloadBytes
         switch settings.link.judge(message, bytes: bytes, behind: link.value, featureLevel: control.featureLevel) {
         case .send:
@@ -110,7 +101,7 @@ final class ShardContext {
 
     func post(_ message: ShardMessage, to shard: Int) {
         if shard == settings.shard {
-            loopback.append(message)
+            agenda.post(message)
         } else {
             outbox.shards.append((shard, message))
         }
@@ -132,41 +123,10 @@ final class ShardContext {
         for peer in peers where peer.isUp { outbox.peers.append(Envelope(peer.id, message)) }
     }
 
-    // MARK: Links
-
-    private func link(to node: NodeID) -> (any SharedCount)? {
-        links.indices.first { links[$0].node == node }.map { links[$0].waiting }
-    }
-
-    func watchLink(to node: NodeID, waiting: (any SharedCount)?) {
-        links.removeAll { $0.node == node }
-        if let waiting { links.append((node, waiting)) }
-    }
-
-    /// The bytes that all shards have sent to the node, and that the network has not taken yet.
-    func bytesWaiting(for node: NodeID) -> Int { link(to: node)?.value ?? 0 }
-
-    /// The nodes whose links have no room for the entries of this leader.
-    func congestedPeers(of replica: Replica) -> [NodeID] {
-        links.compactMap { node, waiting in
-            let bytes = waiting.value
-            guard bytes > settings.link.entries else { return nil }
-            return bytes > settings.link.reserve || replica.raft.hasEntriesInFlight(to: node) ? node : nil
-        }
-    }
-
-    func waitForLink(_ relay: Relay) {
-        if !waitingRelays.contains(where: { $0 === relay }) { waitingRelays.append(relay) }
-    }
-
-    /// Lets the waiting relays try again before all others. The first one goes last, so that each gets its turn.
-    func retryWaitingRelays() {
-        guard let first = waitingRelays.first else { return }
-        markedRelays.insert(contentsOf: waitingRelays.dropFirst() + [first], at: 0)
-        waitingRelays.removeAll(keepingCapacity: true)
-    }
-
     // MARK: Disk
+
+    /// All logs have caught up with their leaders.
+    func clearDoubt() { doubt = .none }
 
     /// Reads entries `from...upTo` of a log: about `maxBytes`, and at least one entry.
     func read(
@@ -176,22 +136,22 @@ final class ShardContext {
         maxBytes: Int,
         then: @escaping ([Entry]?) -> Void
     ) {
-        lastRead += 1
-        reads[lastRead] = LogReading(replica: replica, then: then)
-        outbox.storage.append(
-            .read(token: lastRead, group: replica.group, from: from, upTo: upTo, maxBytes: maxBytes)
-        )
+        let token = reads.add(PendingLogReads.Read(replica: replica, completion: then))
+        outbox.storage.append(.read(token: token, group: replica.group, from: from, upTo: upTo, maxBytes: maxBytes))
     }
 
-    func takeRead(_ token: UInt64) -> LogReading? { reads.removeValue(forKey: token) }
-
-    /// Limits the rate at which snapshots are sent, so that they do not slow down live traffic on the links and disks.
-    func spendOnTransfers(_ bytes: Int) {
-        let time = UInt64(bytes) * 1_000_000_000 / UInt64(settings.transferRate)
-        transferDue = max(now, transferDue) + Interval(nanoseconds: time)
+    /// - Parameter entries: nil if the disk failed.
+    func completeRead(_ token: UInt64, with entries: [Entry]?) {
+        guard let read = reads.remove(token) else { return assertionFailure("nobody requested these entries") }
+        if entries == nil { read.replica.markDamaged() }
+        read.completion(entries)
     }
 
     // MARK: The cluster
+
+    /// The feature level that the cluster has agreed on. It never falls, so the last known one counts until the control
+    /// group's log has been read again. Otherwise a node that has just started would refuse scripts for a moment.
+    var featureLevel: UInt16 { max(control.featureLevel, settings.agreedFeatureLevel) }
 
     /// Asked for each message. `control.isFormer` would copy the whole state first.
     func isFormer(_ node: NodeID) -> Bool { control.formerNodes.contains { $0.id == node } }
@@ -248,30 +208,4 @@ final class ShardContext {
             $0.id == node && $0.hasRoom && ($0.mayLead || control.featureLevel >= FeatureLevel.pulses)
         }
     }
-}
-
-/// Receives messages from nodes.
-protocol PeerMessageRouter: AnyObject {
-    func receive(_ message: PeerMessage, from node: NodeID)
-}
-
-/// What this node knows about another node.
-struct Peer {
-    var id: NodeID
-    var isUp = false
-    var isSuspected = false
-    /// As the node last reported. A node that is drained, or whose disk has problems, gets no leaderships.
-    var mayLead = true
-    /// As the node last reported: its disk has room for guaranteed messages.
-    var hasRoom = true
-    /// As the node last reported.
-    var isShortOfMemory = false
-    /// When the peer sent its last pulse, by its own clock, and when it arrived here.
-    var pulse: (sent: Instant, at: Instant)?
-    var lastHeard = Instant.zero
-    /// When the link was established. A node that has just started is still busy reading its log.
-    var upSince = Instant.zero
-
-    /// True if the node can take over a leadership.
-    var mayTakeOver: Bool { isUp && !isSuspected && mayLead }
 }

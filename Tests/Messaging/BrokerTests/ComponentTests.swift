@@ -97,7 +97,7 @@ import Testing
     @Test("a relay that has lost the owner no longer names it to others")
     func lostOwner() {
         let context = ShardContext(settings: settings, now: .zero, wall: 0)
-        context.peers[0].isUp = true
+        context.peers.connect(NodeID(2), at: .zero)
         let relay = Relay(partition: partition, relay: relay, context: context)
         relay.note(NodeID(2), term: 1)
         #expect(relay.owner == NodeID(2))

@@ -3,32 +3,28 @@ import PeerProtocol
 import Primitives
 import Raft
 
-/// The cut of a backup. One node leads it, in two steps that every node takes with all its shards:
+/// A shard's part in making a consistent cut for a backup. One node coordinates two steps, which every shard of every
+/// node takes:
 ///
-/// 1. `hold`: the owners put no command into their logs. Commands that arrive are gathered, as they are while an entry
-///    is under way.
-/// 2. `cut`, when all nodes hold: each leader appends an entry without effect, and names it. It is the last one of the
-///    backup.
+/// 1. `hold`: the owners stop proposing. New commands accumulate, as they do while an entry is in flight.
+/// 2. `cut`, once all nodes hold: each leader appends a barrier entry and reports its index. The backup ends with it.
 ///
-/// Example: Ann's message is acknowledged, and Bob answers it in a room of another partition. If Ann's message is
-/// behind its cut, its owner had let go, so every cut was made; Bob's answer is then behind its cut, too.
+/// The cut respects causality. Example: Ann's message is acknowledged, and Bob replies in a room of another partition.
+/// If Ann's message comes after its barrier, its owner had already resumed, so every barrier had been appended. Bob's
+/// reply therefore comes after its barrier too.
 ///
-/// The entry also proves who leads: it is only committed if no other leader had been elected before it was appended.
-extension Broker {
-    /// The longest time for which owners wait for the others.
-    package static let longestHold = Interval.milliseconds(250)
+/// The barrier also proves leadership: it commits only if no other leader had been elected before it was appended.
+struct BackupCut {
+    private let context: ShardContext
 
-    /// Begins to hold back commands. Returns false if another backup is making its cut.
-    package func hold(for backup: UInt64) -> Bool {
-        guard context.hold == nil || context.hold?.backup == backup else { return false }
-        context.hold = (backup, now + Broker.longestHold)
-        return true
-    }
+    init(_ context: ShardContext) { self.context = context }
 
-    /// Appends the last entry of the backup to each group that this shard leads. Returns nil if the shard has not held
-    /// back commands all the time since `hold`.
-    package func cut(for backup: UInt64) -> [GroupCut]? {
-        guard let hold = context.hold, hold.backup == backup, hold.until > now else { return nil }
+    /// Starts holding back commands. Returns false if another backup is making its cut.
+    func hold(for backup: UInt64) -> Bool { context.hold.acquire(for: backup, until: context.now + Broker.longestHold) }
+
+    /// Appends a barrier to each group that this shard leads. Returns nil if the hold has lapsed since `hold`.
+    func cut(for backup: UInt64) -> [GroupCut]? {
+        guard context.hold.isHeld(by: backup), !context.hold.hasExpired(at: context.now) else { return nil }
         var cuts: [GroupCut] = []
         for replica in context.replicas.all where replica.raft.role == .leader && !replica.isFaulty {
             let entry: [UInt8]
@@ -36,7 +32,7 @@ extension Broker {
                 guard owner.isServing else { continue }
                 entry = owner.emptyEntry()
             } else {
-                entry = ControlCommand.mark(wall).encoded()
+                entry = ControlCommand.mark(context.wall).encoded()
             }
             guard case .accepted(let term, let index) = replica.raft.propose(entry) else { continue }
             replica.owner?.proposed(index, entry)
@@ -46,22 +42,31 @@ extension Broker {
         return cuts
     }
 
-    /// Lets the owners go on.
-    package func release(for backup: UInt64) { if context.hold?.backup == backup { endHold() } }
+    func release(for backup: UInt64) { if context.hold.isHeld(by: backup) { endHold() } }
 
-    /// Owners go on by themselves if nobody tells them to.
-    func checkHold() { if let hold = context.hold, hold.until <= now { endHold() } }
+    /// Resumes the owners if the coordinator has not released them in time.
+    func tick() { if context.hold.hasExpired(at: context.now) { endHold() } }
 
     private func endHold() {
-        context.hold = nil
+        context.hold.release()
         for replica in context.replicas.all where replica.raft.role == .leader { replica.mark() }
     }
+}
 
-    /// The states of this shard's partitions.
-    package var states: [SnapshotState] { context.replicas.all.compactMap(\.snapshot) }
+/// A lease, held by at most one backup, that keeps a shard's owners from proposing.
+struct BackupHold {
+    private var lease: (backup: UInt64, until: Instant)?
 
-    /// The last entry of each intact replica that is known to be committed.
-    package var commits: [(group: GroupID, index: LogIndex)] {
-        context.replicas.all.filter { !$0.isFaulty }.map { ($0.group, $0.raft.commitIndex) }
+    var isActive: Bool { lease != nil }
+    func isHeld(by backup: UInt64) -> Bool { lease?.backup == backup }
+    func hasExpired(at time: Instant) -> Bool { lease.map { $0.until <= time } ?? false }
+
+    /// Returns false if another backup holds the lease.
+    mutating func acquire(for backup: UInt64, until deadline: Instant) -> Bool {
+        guard !isActive || isHeld(by: backup) else { return false }
+        lease = (backup, deadline)
+        return true
     }
+
+    mutating func release() { lease = nil }
 }

@@ -1,68 +1,92 @@
 import Hubs
 import PeerProtocol
 import Primitives
-import Raft
 
-/// Once a second, nodes exchange pulses, which carry their clock readings and whether their disks have room.
-extension Broker {
-    /// Peers understand pulses from feature level 2 on.
-    private var tellsPulses: Bool { control.featureLevel >= FeatureLevel.pulses }
+/// Keeps the shard's time. Once a second, nodes exchange pulses, which carry their clock readings and say whether they
+/// are short of disk space or memory.
+final class Timekeeper {
+    /// A skew of this node's clock is reported from this many milliseconds on, and cleared below half of it.
+    private static let skewThreshold: UInt64 = 1000
 
-    /// Milliseconds. A larger skew of this node's clock is reported. The clock counts as right again below half of
-    /// this.
-    private static let skewTold: UInt64 = 1000
+    private var clock: ClusterClock
+    /// The last reading of this node's own wall clock.
+    private var ownWall: Timestamp
+    private var hasReportedSkew = false
+    private var nextPulse: Instant
 
-    func beat() {
-        guard tellsPulses else { return }
-        nextPulse = now + .seconds(1)
-        clock.settle(wall: ownWall, at: now, members: control.members.map(\.id))
-        guard settings.shard == 0 else { return }
-        for peer in peers where peer.isUp { sendPulse(to: peer, asks: clock.lead == nil) }
-        guard let own = clock.skews(of: settings.node).first?.milliseconds else { return }
-        guard own.magnitude >= (isSkewed ? Broker.skewTold / 2 : Broker.skewTold) else {
-            if isSkewed { outbox.events.append(.clockRight) }
-            isSkewed = false
-            return
-        }
-        if !isSkewed { outbox.events.append(.clockWrong(milliseconds: own)) }
-        isSkewed = true
+    private let context: ShardContext
+
+    init(_ context: ShardContext) {
+        self.context = context
+        clock = ClusterClock(now: context.now)
+        ownWall = context.wall
+        nextPulse = context.now
     }
 
-    /// - Parameter asks: requests an immediate answer.
-    func sendPulse(to peer: Peer, asks: Bool = false) {
-        guard tellsPulses, settings.shard == 0 else { return }
-        let pulse = NodePulse(
-            sent: now,
-            wall: ownWall,
-            echo: asks ? .zero : peer.pulse?.sent ?? .zero,
-            held: peer.pulse.map { now - $0.at } ?? .zero,
-            hasRoom: context.disk != .full,
-            isShortOfMemory: control.featureLevel >= FeatureLevel.memoryReports && context.isShortOfMemory
-        )
-        outbox.peers.append(Envelope(peer.id, .pulse(pulse)))
-    }
+    /// Milliseconds that the cluster's time is ahead of the monotonic clock. Nil until there is an agreed time.
+    var lead: Int64? { clock.lead }
+    var skews: [(node: NodeID, milliseconds: Int64)] { clock.skews(of: context.settings.node) }
 
-    func receivePulse(_ pulse: NodePulse, from node: NodeID) {
-        guard let index = peers.firstIndex(where: { $0.id == node }) else { return }
-        peers[index].pulse = (pulse.sent, now)
-        peers[index].hasRoom = pulse.hasRoom
-        peers[index].isShortOfMemory = pulse.isShortOfMemory
-        clock.hear(pulse, from: node, at: now)
-        // Answered at once, so that a node knows the cluster's time before it becomes an owner.
-        if pulse.echo == .zero { sendPulse(to: peers[index]) }
-        clock.settle(wall: ownWall, at: now, members: control.members.map(\.id))
+    func advance(to instant: Instant, wall reading: Timestamp) {
+        let elapsed = instant - context.now
+        // If this process was paused, the silence of its peers during that time says nothing about them.
+        if elapsed > context.settings.keepalive { context.peers.discountSilence(elapsed) }
+        let time = max(context.now, instant)
+        ownWall = reading
+        context.advance(now: time, wall: clock.time(at: time) ?? reading)
     }
 
     /// An owner serves once the cluster's time is known, or 2 s after its start. Below the feature level that has
     /// pulses, owners use their own clocks. A new cluster is at that level only for a moment, so an owner whose log has
     /// no time yet waits for `formationTimeout`.
     func knowsTime(for owner: Owner) -> Bool {
-        if clock.lead != nil || now - begunAt > .seconds(2) { return true }
-        guard control.version > 0, !tellsPulses else { return false }
-        return owner.newestTime > 0 || now - begunAt >= settings.formationTimeout
+        if clock.lead != nil || context.now - context.begunAt > .seconds(2) { return true }
+        guard context.control.version > 0, !tellsPulses else { return false }
+        return owner.newestTime > 0 || context.now - context.begunAt >= context.settings.formationTimeout
     }
 
-    /// Milliseconds that the cluster's time is ahead of this process's monotonic clock. Nil until there is an agreed
-    /// time.
-    package var timeLead: Int64? { clock.lead }
+    // MARK: Pulses
+
+    private var tellsPulses: Bool { context.control.featureLevel >= FeatureLevel.pulses }
+
+    func tick() {
+        guard nextPulse <= context.now, tellsPulses else { return }
+        nextPulse = context.now + .seconds(1)
+        clock.settle(wall: ownWall, at: context.now, members: context.control.members.map(\.id))
+        guard context.settings.shard == 0 else { return }
+        for peer in context.peers where peer.isUp { sendPulse(to: peer, asks: clock.lead == nil) }
+        guard let own = clock.skews(of: context.settings.node).first?.milliseconds else { return }
+        guard own.magnitude >= (hasReportedSkew ? Timekeeper.skewThreshold / 2 : Timekeeper.skewThreshold) else {
+            if hasReportedSkew { context.outbox.events.append(.clockRight) }
+            hasReportedSkew = false
+            return
+        }
+        if !hasReportedSkew { context.outbox.events.append(.clockWrong(milliseconds: own)) }
+        hasReportedSkew = true
+    }
+
+    /// Reports a change of this node's disk or memory without waiting for the next tick.
+    func broadcastPulse() { for peer in context.peers where peer.isUp { sendPulse(to: peer) } }
+
+    /// - Parameter asks: requests an immediate answer.
+    func sendPulse(to peer: Peer, asks: Bool = false) {
+        guard tellsPulses, context.settings.shard == 0 else { return }
+        let pulse = NodePulse(
+            sent: context.now,
+            wall: ownWall,
+            echo: asks ? .zero : peer.pulse?.sent ?? .zero,
+            held: peer.pulse.map { context.now - $0.at } ?? .zero,
+            hasRoom: context.disk != .full,
+            isShortOfMemory: context.control.featureLevel >= FeatureLevel.memoryReports && context.isShortOfMemory
+        )
+        context.outbox.peers.append(Envelope(peer.id, .pulse(pulse)))
+    }
+
+    func receivePulse(_ pulse: NodePulse, from node: NodeID) {
+        guard let peer = context.peers.record(pulse, from: node, at: context.now) else { return }
+        clock.hear(pulse, from: node, at: context.now)
+        // Answered at once, so that a node knows the cluster's time before it becomes an owner.
+        if pulse.echo == .zero { sendPulse(to: peer) }
+        clock.settle(wall: ownWall, at: context.now, members: context.control.members.map(\.id))
+    }
 }

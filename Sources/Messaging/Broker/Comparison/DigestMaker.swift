@@ -27,8 +27,26 @@ final class DigestMaker {
 
     init(_ context: ShardContext) { self.context = context }
 
+    /// The leader compares the replicas at this entry.
+    func reachBarrier(_ entry: Entry, in replica: Replica) {
+        // After a start, marks are passed again that nobody waits for. The leader is not known yet then.
+        guard let leader = replica.raft.leader, entry.term == replica.raft.term else { return }
+        let from = entry.data.withUnsafeBytes { bytes in
+            var reader = ByteReader(bytes)
+            return try? reader.readVarint()
+        }
+        if let from { begin(replica, at: entry.index, from: from, for: leader) }
+    }
+
+    func answerRequest(_ group: GroupID, at index: LogIndex, from: LogIndex, for leader: NodeID) {
+        guard let replica = context.replicas[group], !replica.isFaulty else { return }
+        if replica.raft.appliedIndex == index { return begin(replica, at: index, from: from, for: leader) }
+        let nothing = ReplicaDigest(group: group, index: 0, state: 0, first: 0, log: LogDigest(firstBlock: 0))
+        context.send(.digest(nothing), to: leader)
+    }
+
     /// Begins to digest the replica, whose state contains the log up to `index`. Entries below `from` do not count.
-    func begin(_ replica: Replica, at index: LogIndex, from: LogIndex, for asker: NodeID) {
+    private func begin(_ replica: Replica, at index: LogIndex, from: LogIndex, for asker: NodeID) {
         jobs.removeAll { $0.replica === replica }
         let first = replica.raft.firstIndex
         let next = LogDigest.start(from: from, of: first)

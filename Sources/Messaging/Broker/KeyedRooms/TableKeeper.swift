@@ -22,14 +22,11 @@ final class TableKeeper {
         func isHere(_ room: RoomName) -> Bool { settings.hub.map.partition(of: room) == partition }
         sweep = settings.lifecycleRoom.flatMap { isHere($0) ? LifecycleSweep(room: $0) : nil }
         mirrors = settings.mirrors.filter { isHere($0.room) }.map { KeyMirror($0, context) }
-        if !mirrors.isEmpty { context.setMirrors(context.mirrors + mirrors) }
+        context.mirrors.add(mirrors, in: context)
     }
 
     /// The ownership has ended.
-    func end() {
-        guard !mirrors.isEmpty else { return }
-        context.setMirrors(context.mirrors.filter { active in !mirrors.contains { $0 === active } })
-    }
+    func end() { context.mirrors.remove(mirrors, in: context) }
 
     /// A change has been applied.
     func applied(to room: RoomName, isRefused: Bool) {
@@ -52,18 +49,5 @@ final class TableKeeper {
         for mirror in mirrors { commands += mirror.next(in: state.table(of: mirror.room)) }
         underWay = commands.count
         return commands
-    }
-}
-
-extension ShardContext {
-    /// Key partitions report their changes to this shard while it has mirrors.
-    fileprivate func setMirrors(_ active: [KeyMirror]) {
-        defer { mirrors = active }
-        guard active.isEmpty != mirrors.isEmpty else { return }
-        for number in settings.partitions..<settings.allPartitions {
-            let partition = PartitionID(UInt32(number))
-            let message = ShardMessage.mirrorKeys(shard: settings.shard, partition, isOn: !active.isEmpty)
-            post(message, to: settings.hub.map.shard(of: partition))
-        }
     }
 }

@@ -212,7 +212,7 @@ final class KeyOwner: Owner {
     /// Writes a unit to the log, applies it and returns its outcome, all within the call. Returns nil, and has not run
     /// it, if anything is under way that this unit would have to wait for or could share a write with.
     func writeAlone(_ batch: [UInt8], from relay: KeyRelay, to log: any DirectLog) -> KeyOutcome? {
-        guard openEntry == nil, !hasQueued, ahead == nil, trackers.isEmpty, !replica.isDirty, context.hold == nil,
+        guard openEntry == nil, !hasQueued, ahead == nil, trackers.isEmpty, !replica.isDirty, !context.hold.isActive,
             hasAgreedLevel, let sequence = relay.nextIfEmpty, withState({ $0.remembersRelays }), !isPaused
         else { return nil }
         let effort = effort(ofBatch: batch[...])
@@ -382,7 +382,8 @@ final class KeyOwner: Owner {
             guard let node = streams.node(of: message.relay) else { continue }
             if node != context.settings.node {
                 let waiting =
-                    context.control.featureLevel >= FeatureLevel.linkShedding ? context.bytesWaiting(for: node) : 0
+                    context.control.featureLevel >= FeatureLevel.linkShedding
+                    ? context.links.bytesWaiting(for: node) : 0
                 for (row, result) in message.results.enumerated() {
                     let isDeferred = context.settings.link.defersReply(bytes: result.outcome.byteCount, behind: waiting)
                     guard isDeferred || !result.outcome.fitsFrame else { continue }

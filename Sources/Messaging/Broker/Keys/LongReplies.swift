@@ -60,6 +60,7 @@ struct LongReplies {
     mutating func remove(_ name: Name) { byteCount -= rows.removeValue(forKey: name)?.bytes.count ?? 0 }
 
     mutating func expire(at now: Instant) {
+        assert(!rows.isEmpty || byteCount == 0, "only stored replies count against the limit")
         guard !rows.isEmpty else { return }
         for (name, row) in rows where now - row.usedAt > LongReplies.timeout { remove(name) }
     }

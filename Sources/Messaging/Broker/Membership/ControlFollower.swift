@@ -5,69 +5,135 @@ import Placement
 import Primitives
 import Raft
 
-/// Applies the control group's state on each shard, and handles what concerns this node itself: leaving, and the
-/// condition of its disk.
-extension Broker {
-    package var placement: PlacementTable? { control.placement }
+/// Keeps the shard's `ControlState` up to date and puts it into effect. Shard 0 applies the control group's log and
+/// passes each new state on to the other shards.
+final class ControlFollower {
+    /// The cluster that was last reported to the node.
+    private var knownCluster: ClusterID?
+    /// The version of the placement table that was last reported.
+    private var installedVersion: UInt64 = 0
+
+    private let context: ShardContext
+
+    init(_ context: ShardContext) { self.context = context }
+
+    // MARK: Starting
+
+    /// Creates this shard's replicas from what was found on disk.
+    func restore(_ restored: [(GroupID, RestoredReplica)]) throws(DecodeError) {
+        followSettings()
+        let local = restored.filter { isLocal($0.0) }.sorted { $0.0 < $1.0 }
+        context.replicas.keep(local.filter { $0.0 != .control })
+        try makeControlReplica(local.first { $0.0 == .control }?.1)
+        try context.replicas.makeRestored()
+        // A sole voter need not wait for anybody.
+        if context.settings.controlVoters == [context.settings.node] {
+            context.replicas.control?.campaignAt = context.now
+        }
+    }
+
+    private func isLocal(_ group: GroupID) -> Bool {
+        guard let partition = group.partition else { return context.settings.shard == 0 }
+        return Int(partition.rawValue) < context.settings.allPartitions
+            && context.settings.hub.map.shard(of: partition) == context.settings.shard
+    }
 
     /// The initial members of the control group: all nodes that form the cluster, up to five of them as voters. A
     /// joining node learns the members from the leader.
     private var controlMembership: Membership {
-        guard !settings.isJoining else { return Membership(voters: [], learners: [settings.node]) }
+        guard !context.settings.isJoining else { return Membership(voters: [], learners: [context.settings.node]) }
         return Membership(
-            voters: settings.controlVoters,
-            learners: settings.nodes.map(\.id).filter { !settings.controlVoters.contains($0) }
+            voters: context.settings.controlVoters,
+            learners: context.settings.nodes.map(\.id).filter { !context.settings.controlVoters.contains($0) }
         )
     }
 
-    func makeControlReplica(_ restored: RestoredReplica?) throws(DecodeError) {
-        guard settings.shard == 0 else { return }
-        var control = restored ?? RestoredReplica()
-        if restored == nil { control.isFaulty = settings.isJoining || settings.hasLostRecords }
+    private func makeControlReplica(_ restored: RestoredReplica?) throws(DecodeError) {
+        guard context.settings.shard == 0 else { return }
+        var stored = restored ?? RestoredReplica()
+        if restored == nil { stored.isFaulty = context.settings.isJoining || context.settings.hasLostRecords }
         // A joining node learns the voters from the leader's snapshot. Until it has one, it counts as damaged, even if
         // it has stored a vote.
-        if settings.isJoining, control.snapshot == nil { control.isFaulty = true }
-        if control.snapshot != nil {
-            self.control = try ControlState(snapshot: control.snapshotState)
-            controlChanged()
+        if context.settings.isJoining, stored.snapshot == nil { stored.isFaulty = true }
+        if stored.snapshot != nil {
+            replaceState(with: try ControlState(snapshot: stored.snapshotState))
         }
-        try context.replicas.make(.control, membership: controlMembership, restored: control)
+        try context.replicas.make(.control, membership: controlMembership, restored: stored)
+    }
+
+    // MARK: Changes
+
+    func apply(_ entry: Entry) throws(DecodeError) {
+        let command = try ControlCommand(decoding: entry.data)
+        if case .recover(let recovery) = command {
+            let lost = context.control.members.filter { recovery.lost.contains($0.id) }.map(\.name)
+            context.outbox.events.append(.recovered(recovery, lost: lost))
+        }
+        guard context.control.apply(command) else { return }
+        // Only this shard needs the records.
+        if case .write = command { return context.outbox.decisions.append(.records(context.control.records)) }
+        for (setting, made, wanted) in [
+            ("cluster.partitions", context.control.partitions, context.settings.partitions),
+            ("keys.partitions", context.control.keyPartitions, context.settings.keyPartitions),
+        ] where made != wanted {
+            context.outbox.decisions.append(
+                .end(
+                    .control,
+                    index: entry.index,
+                    reason: "the cluster was made with \(setting) = \(made), the file says \(wanted): set it back, "
+                        + "the number is fixed at creation"
+                )
+            )
+            return
+        }
+        controlChanged()
+    }
+
+    /// Continues from the state in a snapshot.
+    func replaceState(with state: ControlState) {
+        context.control = state
+        controlChanged()
     }
 
     /// Installs the changed control state here and sends it to the other shards.
-    func controlChanged() {
-        let bytes = control.encodeSnapshot(hasRecords: false)
-        for shard in 0..<settings.shards where shard != settings.shard {
-            outbox.shards.append((shard, .control(bytes)))
+    private func controlChanged() {
+        precondition(context.settings.shard == 0, "only shard 0 has a replica of the control group")
+        let bytes = context.control.encodeSnapshot(hasRecords: false)
+        for shard in 0..<context.settings.shards where shard != context.settings.shard {
+            context.outbox.shards.append((shard, .control(bytes)))
         }
-        if control.featureLevel > settings.featureLevel {
+        if context.control.featureLevel > context.settings.featureLevel {
             let reason =
-                "the cluster has agreed on feature level \(control.featureLevel), and this program supports "
-                + "\(settings.featureLevel): start a newer one"
-            outbox.decisions.append(.end(.control, index: 0, reason: reason))
+                "the cluster has agreed on feature level \(context.control.featureLevel), and this program supports "
+                + "\(context.settings.featureLevel): start a newer one"
+            context.outbox.decisions.append(.end(.control, index: 0, reason: reason))
             return
         }
-        if let cluster = control.cluster, cluster != knownCluster {
+        if let cluster = context.control.cluster, cluster != knownCluster {
             knownCluster = cluster
-            outbox.decisions.append(.cluster(cluster))
+            context.outbox.decisions.append(.cluster(cluster))
         }
-        outbox.decisions.append(
-            .members(control.members, former: control.formerNodes, featureLevel: control.featureLevel)
+        context.outbox.decisions.append(
+            .members(
+                context.control.members,
+                former: context.control.formerNodes,
+                featureLevel: context.control.featureLevel
+            )
         )
-        outbox.decisions.append(.records(control.records))
-        if let agreed = control.agreed { outbox.decisions.append(.agreed(agreed)) }
+        context.outbox.decisions.append(.records(context.control.records))
+        if let agreed = context.control.agreed { context.outbox.decisions.append(.agreed(agreed)) }
         install()
     }
 
     /// Takes the control state from the control group's shard.
-    func adoptControl(_ bytes: [UInt8]) {
+    func adopt(encoded bytes: [UInt8]) {
         do throws(DecodeError) {
             let state = try ControlState(snapshot: bytes)
-            guard state.version > control.version else { return }
-            control = state
+            guard state.version > context.control.version else { return }
+            context.control = state
             install()
         } catch {
-            outbox.decisions.append(.end(.control, index: 0, reason: "control state between shards: \(error)"))
+            context.outbox.decisions.append(.end(.control, index: 0, reason: "control state between shards: \(error)"))
         }
     }
 
@@ -75,60 +141,29 @@ extension Broker {
     ///
     /// After a restart, the log of the control group may be replayed, so what was last known counts until something
     /// newer is applied. The only member of a cluster need not wait for an agreement with itself.
-    func followSettings() {
-        let isAlone = settings.lastAgreed == nil && control.members.allSatisfy { $0.id == settings.node }
-        let newest = [control.agreed, settings.lastAgreed].compactMap { $0 }.max { $0.revision < $1.revision }
-        let shared = isAlone ? settings.shared : newest?.settings ?? settings.shared
+    private func followSettings() {
+        let isAlone =
+            context.settings.lastAgreed == nil && context.control.members.allSatisfy { $0.id == context.settings.node }
+        let newest = [context.control.agreed, context.settings.lastAgreed].compactMap { $0 }.max {
+            $0.revision < $1.revision
+        }
+        let shared = isAlone ? context.settings.shared : newest?.settings ?? context.settings.shared
         guard shared != context.shared else { return }
         context.shared = shared
         for relay in context.relays.all { relay.settingsChanged() }
-        hub.follow(shared.namespaces)
+        context.hub.follow(shared.namespaces)
         for replica in context.replicas.all where replica.isServing { replica.owner?.settingsChanged() }
     }
 
     private func install() {
         followSettings()
-        guard let table = placement, table.replicas.count == settings.allPartitions else { return }
-        if table.epoch > installedEpoch {
-            installedEpoch = table.epoch
-            outbox.events.append(.placementApplied(epoch: table.epoch, partitions: table.replicas.count))
+        guard let table = context.control.placement, table.replicas.count == context.settings.allPartitions else {
+            return
+        }
+        if table.epoch > installedVersion {
+            installedVersion = table.epoch
+            context.outbox.events.append(.placementApplied(epoch: table.epoch, partitions: table.replicas.count))
         }
         context.replicas.follow(table)
-    }
-
-    /// The outcome of `.discard`.
-    package func onDiscarded(group: GroupID, succeeded: Bool) {
-        context.replicas.discarded(group, succeeded: succeeded)
-    }
-
-    // MARK: Draining
-
-    /// The node is being drained. It hands over its leaderships, a few groups at a time, and no longer campaigns by
-    /// itself.
-    package func resign() { leaderships.resign() }
-
-    /// Cancels `resign`. The node may lead again, and other nodes return the leaderships for which it is preferred.
-    package func standAgain() { leaderships.standAgain() }
-
-    /// The number of groups that this node leads and that another node could take over at once.
-    package var leadershipsToHandOver: Int { leaderships.left }
-
-    /// Bytes of the keys in the partition that has the most, or of their snapshot if that is larger.
-    package var largestKeyspace: Int { context.replicas.all.reduce(0) { max($0, $1.saver.keyRoom) } }
-
-    /// Takes whether this node's memory is almost full.
-    package func onMemory(isShort: Bool) {
-        guard isShort != context.isShortOfMemory else { return }
-        context.isShortOfMemory = isShort
-        for peer in peers where peer.isUp { sendPulse(to: peer) }
-    }
-
-    /// Takes the condition of the disk that holds the log.
-    package func onDisk(_ condition: DiskCondition) {
-        guard condition != context.disk else { return }
-        let hadRoom = context.disk != .full
-        context.disk = condition
-        leaderships.diskChanged()
-        if hadRoom != (condition != .full) { for peer in peers where peer.isUp { sendPulse(to: peer) } }
     }
 }

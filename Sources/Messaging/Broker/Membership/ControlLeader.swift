@@ -12,6 +12,7 @@ final class ControlLeader {
     let replica: Replica
     private let memberships: MembershipChanges
     private let leaderships: LeadershipTransfers
+    private let seen: NodesSeen
 
     /// Members that are unreachable, and since when.
     private var away: [(node: NodeID, since: Instant)] = []
@@ -31,12 +32,14 @@ final class ControlLeader {
         _ context: ShardContext,
         _ replica: Replica,
         _ memberships: MembershipChanges,
-        _ leaderships: LeadershipTransfers
+        _ leaderships: LeadershipTransfers,
+        seen: NodesSeen
     ) {
         self.context = context
         self.replica = replica
         self.memberships = memberships
         self.leaderships = leaderships
+        self.seen = seen
         begunAt = context.now
     }
 
@@ -92,7 +95,7 @@ final class ControlLeader {
     }
 
     /// True if this node or gossip sees the node alive. A single broken link does not make a node dead.
-    func isThere(_ id: NodeID) -> Bool { context.isReachable(id) || context.seen.contains(id) }
+    func isThere(_ id: NodeID) -> Bool { context.isReachable(id) || seen.contains(id) }
 
     /// True if the node has been away for so long that others replace it.
     private func isGone(_ id: NodeID) -> Bool {
@@ -100,8 +103,8 @@ final class ControlLeader {
     }
 
     private func admitNext() -> Bool {
-        refused.formIntersection(context.seen.joining)
-        for node in context.seen.nodes {
+        refused.formIntersection(seen.joining)
+        for node in seen.nodes {
             if let member = control.member(node.id) {
                 var wanted = node
                 wanted.isLeaving = member.isLeaving
@@ -112,10 +115,10 @@ final class ControlLeader {
                 if wanted == member || wanted.name != member.name { continue }
                 return propose(.admit(wanted, replacing: nil))
             }
-            guard context.seen.joining.contains(node.id), (1...100).contains(node.weight), !node.name.isEmpty,
+            guard seen.joining.contains(node.id), (1...100).contains(node.weight), !node.name.isEmpty,
                 !control.isFormer(node.id)
             else { continue }
-            let level = context.seen.featureLevel(of: node.id)
+            let level = seen.featureLevel(of: node.id)
             guard level >= control.featureLevel else {
                 refuse(node, .featureLevel(level, cluster: control.featureLevel))
                 continue
@@ -145,7 +148,7 @@ final class ControlLeader {
     private func raiseFeatureLevel() -> Bool {
         let next = control.featureLevel &+ 1
         guard next > control.featureLevel, next <= min(settings.featureLevel, settings.highestFeatureLevel),
-            control.members.allSatisfy({ $0.id == settings.node || context.seen.featureLevel(of: $0.id) >= next })
+            control.members.allSatisfy({ $0.id == settings.node || seen.featureLevel(of: $0.id) >= next })
         else { return false }
         return propose(.setFeatureLevel(next))
     }
@@ -201,7 +204,7 @@ final class ControlLeader {
     /// Members whose weight is not that of their file, or whose file is not known.
     private var membersWithOtherWeights: [NodeID] {
         control.members.filter { member in
-            !context.seen.nodes.contains { $0.id == member.id && $0.weight == member.weight }
+            !seen.nodes.contains { $0.id == member.id && $0.weight == member.weight }
         }.map(\.id)
     }
 

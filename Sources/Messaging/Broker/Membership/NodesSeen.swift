@@ -2,7 +2,7 @@ import PeerProtocol
 import Primitives
 
 /// What gossip sees of the cluster. Every node remembers it, because any voter may become the control group's leader.
-struct NodesSeen {
+final class NodesSeen {
     /// Nodes that are alive, sorted by id.
     private(set) var nodes: [ClusterNode] = []
     /// Which of them ask to join.
@@ -16,7 +16,7 @@ struct NodesSeen {
     func featureLevel(of id: NodeID) -> UInt16 { levels[id] ?? 0 }
 
     /// Takes what gossip sees at the moment. Members that are away keep the level that they last reported.
-    mutating func update(
+    func update(
         _ nodes: [ClusterNode],
         joining: [NodeID],
         levels told: [NodeID: UInt16],

@@ -4,12 +4,34 @@ import Primitives
 import Raft
 import Rooms
 
-/// Load measurements. Each node reports its hot partitions, and tells the control leader the loads of all.
-extension Broker {
-    /// Runs once per load interval on each shard.
-    func measureLoad() {
-        let interval = now - lastLoadTurn
-        lastLoadTurn = now
+/// Measures the load of this shard's partitions. Shard 0 collects the figures of all shards, reports hot partitions and
+/// sends the node's loads to the control leader.
+final class LoadMonitor {
+    /// The last measurements of one shard of this node.
+    private struct ShardLoads {
+        var loads: [PartitionLoad] = []
+        var names: [NameLoad] = []
+    }
+
+    /// Indexed by shard. Only filled on shard 0.
+    private var shardLoads: [ShardLoads]
+    private var hotPartitions = HotPartitions()
+    private var measuredAt: Instant
+
+    private let context: ShardContext
+
+    init(_ context: ShardContext) {
+        self.context = context
+        shardLoads = Array(repeating: ShardLoads(), count: context.settings.shards)
+        measuredAt = context.now
+    }
+
+    var hot: [PartitionID] { hotPartitions.hot }
+
+    func tick() {
+        let interval = context.now - measuredAt
+        guard interval >= context.settings.loadInterval else { return }
+        measuredAt = context.now
         var loads: [PartitionLoad] = []
         for case let owner? in context.replicas.all.map(\.owner) where owner.isServing {
             owner.meter.turn(after: interval)
@@ -17,31 +39,24 @@ extension Broker {
             if load.weight > 0 { loads.append(load) }
         }
         context.busyNames.turn(after: interval)
-        context.post(.loads(shard: settings.shard, loads, context.busyNames.busiest), to: 0)
-        if settings.shard == 0 { judgeLoad() }
+        context.post(.loads(shard: context.settings.shard, loads, context.busyNames.busiest), to: 0)
+        if context.settings.shard == 0 { report() }
     }
 
-    /// Takes the loads of one shard of this node. Runs on the control group's shard.
-    func takeLoads(_ loads: [PartitionLoad], _ names: [NameLoad], of shard: Int) {
+    func record(_ loads: [PartitionLoad], busiest names: [NameLoad], of shard: Int) {
         shardLoads[shard] = ShardLoads(loads: loads, names: names)
     }
 
-    private func judgeLoad() {
+    private func report() {
         let loads = shardLoads.flatMap(\.loads)
-        for change in hotPartitions.judge(loads, now: now, settings.loadRule) {
+        for change in hotPartitions.judge(loads, now: context.now, context.settings.loadRule) {
             switch change {
             case .hot(let load, let share):
                 let names = shardLoads.flatMap(\.names).filter { $0.partition == load.partition }
-                outbox.events.append(.partitionHot(load, share: share, busiest: names))
-            case .cool(let partition): outbox.events.append(.partitionCool(partition))
+                context.outbox.events.append(.partitionHot(load, share: share, busiest: names))
+            case .cool(let partition): context.outbox.events.append(.partitionCool(partition))
             }
         }
         if let leader = context.replicas.control?.raft.leader { context.send(.loads(loads), to: leader) }
     }
-}
-
-/// The last measurements of one shard of this node.
-struct ShardLoads {
-    var loads: [PartitionLoad] = []
-    var names: [NameLoad] = []
 }

@@ -90,7 +90,7 @@ extension ShardContext {
     /// at work.
     func send(_ message: PresenceMessage, about partition: PartitionID, to node: NodeID) {
         if node == settings.node {
-            loopback.append(.presence(partition, message))
+            agenda.post(.presence(partition, message))
         } else {
             outbox.peers.append(Envelope(node, .presence(partition, message)))
         }

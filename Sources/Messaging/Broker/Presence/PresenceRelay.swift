@@ -98,7 +98,7 @@ final class PresenceRelay {
 
     private func ask(_ query: PresenceQuery, _ asker: PresenceQuestions.Asker) {
         let settings = context.settings
-        guard max(context.control.featureLevel, settings.agreedFeatureLevel) >= FeatureLevel.presence else {
+        guard context.featureLevel >= FeatureLevel.presence else {
             return tell([asker], .failure(.featureLevel))
         }
         guard !relay.isDegraded else { return tell([asker], .failure(.noQuorum)) }

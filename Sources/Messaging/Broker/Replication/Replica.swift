@@ -88,7 +88,7 @@ final class Replica {
         // A late answer from the disk may concern a replica that was removed in the meantime.
         guard !isDirty, !isRemoved else { return }
         isDirty = true
-        context.markedReplicas.append(self)
+        context.agenda.schedule(self)
     }
 
     /// Called with every tick.
@@ -102,13 +102,23 @@ final class Replica {
 
     /// Tells the other nodes whether this replica is replaying. They understand it from feature level 4 on.
     func tellReplay() {
-        guard max(context.control.featureLevel, context.settings.agreedFeatureLevel) >= FeatureLevel.replayReports
-        else { return }
+        guard context.featureLevel >= FeatureLevel.replayReports else { return }
         context.broadcast(.replaying(group, isOn: replay.isReplaying))
     }
 
     func isReplaying(at node: NodeID) -> Bool {
         node == context.settings.node ? replay.isReplaying : replay.isReplaying(node, at: context.now)
+    }
+
+    /// Part of the replica's log is unreadable on disk, or the replica differs from a majority. Another one takes over
+    /// the leadership and replaces this one with a snapshot. With one or two voters, a majority needs this replica, so
+    /// it carries on with what it has.
+    func markDamaged() {
+        guard !isFaulty, raft.membership.voters.count > 2 else { return }
+        isFaulty = true
+        raft.markFaulty()
+        context.outbox.events.append(.replicaFaulty(group))
+        mark()
     }
 
     /// Reports an entry that this program cannot apply. The process must stop.

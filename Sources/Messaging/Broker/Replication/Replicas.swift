@@ -23,6 +23,18 @@ final class Replicas {
 
     subscript(group: GroupID) -> Replica? { Int(group.rawValue) < rows.count ? rows[Int(group.rawValue)] : nil }
 
+    /// Returns the owner of a partition of rooms if it is on this shard and serves.
+    func roomOwner(serving partition: PartitionID) -> RoomOwner? {
+        guard let owner = self[GroupID(partition: partition)]?.roomOwner, owner.isServing else { return nil }
+        return owner
+    }
+
+    /// Returns the owner of a partition of keys if it is on this shard and serves.
+    func keyOwner(serving partition: PartitionID) -> KeyOwner? {
+        guard let owner = self[GroupID(partition: partition)]?.keyOwner, owner.isServing else { return nil }
+        return owner
+    }
+
     var control: Replica? { rows[0] }
     /// True if no partition has a replica here, and none is being removed.
     var isEmpty: Bool { discarding.isEmpty && rows.dropFirst().allSatisfy { $0 == nil } }
@@ -49,6 +61,7 @@ final class Replicas {
             orphans.append((group, restored))
             return
         }
+        precondition(self[group] == nil, "a shard has at most one replica of a group")
         var state: SnapshotState?
         if let partition = group.partition {
             let bytes = restored.snapshot.map { _ in restored.snapshotState }

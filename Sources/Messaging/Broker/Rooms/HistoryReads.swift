@@ -45,6 +45,7 @@ struct HistoryReads {
     mutating func finish(_ part: Part, at now: Instant) -> [Asker] {
         let all = askers.removeValue(forKey: part) ?? []
         count -= all.count
+        assert(askers.isEmpty == (count == 0), "only waiting readers count against the limit")
         return all.filter { $0.deadline > now }
     }
 }

@@ -94,6 +94,7 @@ struct CommandStream {
             sent += 1
         }
         sentBytes += bytes
+        assertConsistent()
         return PublishStream(
             partition: partition,
             relay: relay,
@@ -142,7 +143,14 @@ struct CommandStream {
         }
         base += UInt64(removed)
         sent = max(0, sent - removed)
+        assertConsistent()
         return removed
+    }
+
+    private func assertConsistent() {
+        assert(sent <= commands.count, "the commands in flight are a prefix of the stream")
+        assert(sent > 0 || sentBytes == 0, "the window is free when nothing is in flight")
+        assert(hasUnsent ? sentBytes <= byteCount : sentBytes == byteCount, "only sent commands use the window")
     }
 
     /// Returns the commands whose clients have waited too long. They stay in the stream, because they may be in the log

@@ -82,6 +82,7 @@ class Owner {
     /// is written to the log first, because rooms take their epochs and retention from it. Returns false if the
     /// partition cannot be served yet.
     final func begin() -> Bool {
+        precondition(replica.raft.role == .leader, "only a leader becomes an owner")
         if queued.isEmpty, !hasOpenEntry, term != replica.raft.term, let command = configuration() {
             term = replica.raft.term
             queued.append(command)
@@ -97,6 +98,7 @@ class Owner {
 
     /// Drops all state of the ownership.
     final func end() {
+        precondition(isServing, "an ownership ends once")
         isServing = false
         queued.removeAll()
         _ = takeOpenEntry()
@@ -137,7 +139,7 @@ class Owner {
     /// This is group commit at the level of the log: while enough entries are under way, commands gather for the next
     /// one. A busy partition therefore writes a few large entries, and an idle one writes each command at once.
     final func propose() {
-        guard hasOpenEntry || !queued.isEmpty, context.hold == nil, !isPaused else { return }
+        guard hasOpenEntry || !queued.isEmpty, !context.hold.isActive, !isPaused else { return }
         if queued.isEmpty, entriesUnderWay >= context.settings.entriesInFlight { return }
         if let batch = takeOpenEntry() { queued.append(batch) }
         while !isPaused, var data = queued.popFirst() {
@@ -154,6 +156,7 @@ class Owner {
     // MARK: Relays
 
     final func receive(_ message: PublishStream, from node: NodeID) {
+        assert(isServing, "only a serving owner accepts commands")
         switch streams.receive(message, from: node, isOwn: node == context.settings.node) {
         case .outdated: break
         case .refused: context.send(message.refusal(owner: context.settings.node), to: node)

@@ -18,6 +18,8 @@ final class PacedTask {
         guard !isWaiting, end.term != owner.term || replica.raft.appliedIndex >= end.index else { return }
         isWaiting = true
         owner.context.hub.budget.enqueue(share) { [self] units in
+            assert(isWaiting, "a task has at most one step in the queue")
+            assert(units > 0, "every step may make progress")
             isWaiting = false
             guard !replica.isRemoved, owner.isServing else { return 0 }
             defer { end = (owner.term, owner.lastGatheredIndex) }

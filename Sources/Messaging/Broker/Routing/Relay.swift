@@ -38,7 +38,7 @@ class Relay {
     private final var heldBytes = 0
     /// This relay's part of the node's backlog.
     private final var charged = Backlog.Amount()
-    /// True if the relay is in `context.markedRelays`.
+    /// True if the relay is on this turn's agenda.
     private final var isMarked = false
 
     final var now: Instant { context.now }
@@ -115,6 +115,8 @@ class Relay {
     }
 
     private final func tickOwner() {
+        assert((owner == nil) == (lostAt != nil), "an outage is timed exactly while there is no owner")
+        assert(owner == nil || !isDegraded, "a relay with an owner is not degraded")
         if owner == nil, !isDegraded, let lostAt, now - lostAt > context.settings.degradedAfter {
             isDegraded = true
             charge()
@@ -166,6 +168,7 @@ class Relay {
 
     /// A degraded relay accepts nothing more, and what it has must not keep other partitions from working.
     private final func charge() {
+        assert(held.isEmpty ? heldBytes == 0 : heldBytes >= 0, "held messages are counted exactly once")
         let amount = Backlog.Amount(commands: stream.count + held.count, bytes: stream.byteCount + heldBytes)
         let old = charged
         charged = isDegraded ? Backlog.Amount() : amount
@@ -190,11 +193,13 @@ class Relay {
     private final func mark() {
         guard !isMarked else { return }
         isMarked = true
-        context.markedRelays.append(self)
+        context.agenda.schedule(self)
     }
 
     private final var hasUnsent: Bool { stream.hasUnsent || !held.isEmpty }
-    final var isLinkFull: Bool { owner.map { context.bytesWaiting(for: $0) > context.settings.link.commands } ?? false }
+    final var isLinkFull: Bool {
+        owner.map { context.links.bytesWaiting(for: $0) > context.settings.link.commands } ?? false
+    }
 
     /// Sends the owner as much as the link and the stream's window have room for.
     final func flush() {
@@ -215,9 +220,9 @@ class Relay {
 
     /// Keeps a few commands in flight on a link that others fill, and lets the rest wait.
     private final func trickle(to owner: NodeID) {
-        context.waitForLink(self)
+        context.agenda.waitForLink(self)
         let window = Backlog.Amount(commands: context.settings.publishWindow, bytes: PeerMessage.bulkBytes)
-        guard stalledAt == nil, context.bytesWaiting(for: owner) <= context.settings.link.reserve,
+        guard stalledAt == nil, context.links.bytesWaiting(for: owner) <= context.settings.link.reserve,
             let commands = stream.next(for: partition, window: window)
         else { return }
         context.send(.publish(commands), to: owner)

@@ -132,6 +132,7 @@ final class SnapshotSaver {
 
     /// Saves the current state of the state machine. The log is cut when the snapshot is on disk.
     func save() {
+        precondition(!isSaving, "a replica saves one snapshot at a time")
         guard let state = replica.snapshot, let applied = replica.applied, applied > 0,
             let term = replica.raft.term(at: applied)
         else { return }
@@ -166,6 +167,7 @@ final class SnapshotSaver {
         lastSizes = (bytes, savedKeyBytes)
         lastIndex = index
         let below = firstNeeded(behind: index)
+        precondition(below <= index + 1, "only entries that a saved snapshot covers are dropped")
         guard below > replica.raft.firstIndex else { return }
         replica.raft.compactLog(upTo: below - 1)
         context.outbox.storage.append(.dropLog(group: replica.group, below: below))

@@ -5,11 +5,6 @@ import Raft
 /// Sends a replica's snapshot to followers that are behind the retained log, or whose disks are damaged. It sends the
 /// state machine's bytes and then the retained log, in chunks, with one chunk under way at a time.
 final class SnapshotSender {
-    enum Content {
-        case encoded([UInt8])
-        case state(SnapshotState)
-    }
-
     private struct Transfer {
         var descriptor: SnapshotDescriptor
         var state: [UInt8] = []
@@ -50,13 +45,21 @@ final class SnapshotSender {
     ///
     /// A leader in doubt cannot wait for that: the other voters were restored, and it commits nothing until one of them
     /// has its log. They stay in doubt after such a snapshot.
-    func mayRepair(_ node: NodeID) -> Bool {
+    private func mayRepair(_ node: NodeID) -> Bool {
         guard replica.raft.appliedIndex == replica.raft.commitIndex else { return false }
         return replica.raft.hasCommittedInTerm || (replica.raft.leadsInDoubt && replica.raft.membership.isVoter(node))
     }
 
-    /// Begins a transfer. `state` returns the state machine and its index, and is only called if the transfer begins.
-    func begin(to node: NodeID, state: () -> (content: Content, index: LogIndex)) {
+    /// A damaged replica asks for a snapshot. It will lose the entries that it has acknowledged, so these
+    /// acknowledgements no longer count, and the snapshot must include everything that was committed with their help.
+    func receiveRequest(from node: NodeID) {
+        guard replica.raft.role == .leader, replica.raft.membership.members.contains(node) else { return }
+        if !isSending(to: node) { replica.raft.onPeerDamaged(node) }
+        if mayRepair(node) { begin(to: node) }
+    }
+
+    /// Starts sending the current state, if the limits allow it.
+    func begin(to node: NodeID) {
         guard transfers[node] == nil else { return }
         guard mayRepair(node) || !replica.raft.isDamaged(node), !isEncoding, context.isReachable(node),
             context.replicas.all.count(where: { $0.sender.isSending(to: node) }) < context.settings.parallelSyncs
@@ -64,7 +67,7 @@ final class SnapshotSender {
             // Raft tries again when the node answers heartbeats, and a damaged node repeats its request.
             return replica.raft.onSnapshotSent(to: node, through: nil)
         }
-        let (content, index) = state()
+        let index = replica.applied ?? replica.raft.appliedIndex
         guard index > 0, let term = replica.raft.term(at: index) else {
             return replica.raft.onSnapshotSent(to: node, through: nil)
         }
@@ -75,15 +78,14 @@ final class SnapshotSender {
             lastProgress: context.now
         )
         context.counters.snapshotsSent += 1
-        switch content {
-        case .encoded(let bytes):
-            transfers[node]?.state = bytes
-            send(to: node, from: 0)
-        case .state(let state):
-            isEncoding = true
-            transfers[node]?.isEncoding = true
-            context.outbox.storage.append(.encodeState(group: replica.group, index: index, state: state))
+        guard let state = replica.snapshot else {
+            // The control group's state is small enough to encode on the event loop.
+            transfers[node]?.state = context.control.encodeSnapshot()
+            return send(to: node, from: 0)
         }
+        isEncoding = true
+        transfers[node]?.isEncoding = true
+        context.outbox.storage.append(.encodeState(group: replica.group, index: index, state: state))
     }
 
     /// The state machine at `index` is encoded, and the transfer begins, unless it has ended meanwhile.
@@ -125,7 +127,7 @@ final class SnapshotSender {
         guard !transfers.isEmpty else { return }
         for node in transfers.keys.sorted() {
             if let offset = transfers[node]?.held {
-                guard context.transferDue <= context.now else { continue }
+                guard context.transferLimit.allowsChunk(at: context.now) else { continue }
                 transfers[node]?.held = nil
                 transfers[node]?.lastProgress = context.now
                 send(to: node, from: offset)
@@ -141,7 +143,7 @@ final class SnapshotSender {
 
     private func send(to node: NodeID, from offset: UInt64) {
         guard let transfer = transfers[node] else { return }
-        guard context.transferDue <= context.now else {
+        guard context.transferLimit.allowsChunk(at: context.now) else {
             transfers[node]?.held = offset
             return
         }
@@ -178,7 +180,8 @@ final class SnapshotSender {
         state: ArraySlice<UInt8>,
         _ entries: [Entry]
     ) {
-        context.spendOnTransfers(state.count + entries.reduce(0) { $0 + $1.data.count })
+        precondition(!transfer.isEncoding, "no chunk is sent before the state is encoded")
+        context.transferLimit.spend(bytes: entries.reduce(state.count) { $0 + $1.data.count }, at: context.now)
         let chunk = SnapshotChunk(
             group: replica.group,
             term: replica.raft.term,

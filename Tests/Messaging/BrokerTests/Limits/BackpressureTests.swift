@@ -37,7 +37,7 @@ import Testing
     private func fillLink(from: Int, to: Int) -> Count {
         let count = Count()
         count.value = 1 << 30
-        cluster.broker(from).context.watchLink(to: NodeID(UInt64(to)), waiting: count)
+        cluster.broker(from).context.links.watch(NodeID(UInt64(to)), waiting: count)
         return count
     }
 

@@ -1,0 +1,124 @@
+import Hubs
+import Keys
+import PeerProtocol
+import Placement
+import Primitives
+import Raft
+import Rooms
+
+/// Assembles a `BrokerStatus` from the parts of a broker.
+final class StatusReporter {
+    private var readiness = Readiness()
+
+    private let context: ShardContext
+    private let timekeeper: Timekeeper
+    private let controlAgent: ControlAgent
+    private let replicaCount: ReplicaCount
+    private let comparison: ReplicaComparison
+    private let load: LoadMonitor
+
+    init(
+        _ context: ShardContext,
+        timekeeper: Timekeeper,
+        controlAgent: ControlAgent,
+        replicaCount: ReplicaCount,
+        comparison: ReplicaComparison,
+        load: LoadMonitor
+    ) {
+        self.context = context
+        self.timekeeper = timekeeper
+        self.controlAgent = controlAgent
+        self.replicaCount = replicaCount
+        self.comparison = comparison
+        self.load = load
+    }
+
+    func updateReadiness() { readiness.judge(context) }
+
+    var peerStatus: [BrokerStatus.Peer] {
+        context.peers.map { BrokerStatus.Peer(id: $0.id, isUp: $0.isUp, isSuspected: $0.isSuspected) }
+    }
+
+    func status() -> BrokerStatus {
+        var partitions: [BrokerStatus.Partition] = []
+        for row in 0..<context.settings.allPartitions {
+            let partition = PartitionID(UInt32(row))
+            guard let relay = context.relays[partition] else { continue }
+            let replica = context.replicas[GroupID(partition: partition)]
+            partitions.append(
+                BrokerStatus.Partition(
+                    id: partition,
+                    owner: relay.owner,
+                    isOwnerSilent: relay.isOwnerSilent,
+                    term: relay.ownerTerm,
+                    replicas: context.control.placement?.replicas[row] ?? [],
+                    isLocal: replica != nil,
+                    role: replica?.raft.role,
+                    commit: replica?.raft.commitIndex ?? 0,
+                    applied: replica?.raft.appliedIndex ?? 0,
+                    lastIndex: replica?.raft.lastIndex ?? 0,
+                    firstIndex: replica?.raft.firstIndex ?? 0,
+                    rooms: replica?.roomOwner?.state.roomCount ?? 0,
+                    roomBytes: replica?.roomOwner?.state.retainedBytes ?? 0,
+                    isDegraded: relay.isDegraded,
+                    isFaulty: replica?.isFaulty ?? false,
+                    lacksRoom: context.lacksRoom(partition),
+                    missingCopies: replicaCount.missing(of: relay),
+                    load: replica?.owner.flatMap { $0.isServing ? $0.meter.load(of: partition) : nil }
+                )
+            )
+        }
+        return BrokerStatus(
+            node: context.settings.node,
+            readiness: readiness.verdict,
+            partitions: partitions,
+            keys: keysStatus(),
+            peers: peerStatus,
+            controlLeader: context.replicas.control?.raft.leader,
+            missingOfControl: replicaCount.missingOfControl,
+            placementEpoch: context.control.placement?.epoch ?? 0,
+            featureLevel: context.control.featureLevel,
+            differences: comparison.differences,
+            openDifferences: comparison.open,
+            sessions: context.hub.sessionCount,
+            presenceMembers: presenceMembers,
+            scheduledMessages: context.replicas.all.reduce(0) { $0 + ($1.roomOwner?.scheduledCount ?? 0) },
+            blockedMessages: context.replicas.all.reduce(0) { $0 + ($1.roomOwner?.blockedCount ?? 0) },
+            largestTables: context.replicas.all.reduce(0) { max($0, $1.roomOwner?.withState { $0.tableBytes } ?? 0) },
+            gapsAnnounced: context.hub.gapsAnnounced,
+            counters: context.counters,
+            backlog: context.hub.backlog.total,
+            disk: context.disk,
+            clockSkews: timekeeper.skews,
+            logTimeLead: logTimeLead,
+            busiest: context.busyNames.busiest,
+            hot: load.hot,
+            imbalance: controlAgent.controlLeader?.imbalance
+        )
+    }
+
+    /// The number of members in the rooms that this shard owns.
+    private var presenceMembers: Int {
+        context.replicas.all.reduce(0) { $0 + ($1.roomOwner?.presence?.memberCount ?? 0) }
+    }
+
+    private var logTimeLead: Interval {
+        let times = context.replicas.all.compactMap { $0.isServing ? $0.owner?.newestTime : nil }
+        return .milliseconds(max(times.max() ?? 0, context.wall) - context.wall)
+    }
+
+    private func keysStatus() -> BrokerStatus.Keys {
+        var sum = BrokerStatus.Keys()
+        for replica in context.replicas.all {
+            guard let keys = replica.keyOwner?.state.keyspace else { continue }
+            for database in 0..<Keyspace.databaseCount { sum.count += keys.keyCount(database) }
+            sum.memory += keys.memoryEstimate
+            sum.maxMemory += keys.configuration.maxMemory
+            sum.uses.add(keys.statistics.total)
+            for (category, uses) in zip(keys.categories.rows, keys.statistics.categories) {
+                sum.categories[category.name, default: KeyUseCounts()].add(uses)
+            }
+        }
+        return sum
+    }
+}

@@ -1,0 +1,30 @@
+import Hubs
+import Primitives
+import Raft
+
+/// The number of bytes queued on the link to each peer. The counts are shared by all shards of the node.
+struct LinkQueues {
+    private var links: [(node: NodeID, waiting: any SharedCount)] = []
+
+    subscript(node: NodeID) -> (any SharedCount)? {
+        links.indices.first { links[$0].node == node }.map { links[$0].waiting }
+    }
+
+    /// - Parameter waiting: nil if the link is down or has no limit.
+    mutating func watch(_ node: NodeID, waiting: (any SharedCount)?) {
+        links.removeAll { $0.node == node }
+        if let waiting { links.append((node, waiting)) }
+    }
+
+    /// The bytes that all shards have sent to the node, and that the network has not taken yet.
+    func bytesWaiting(for node: NodeID) -> Int { self[node]?.value ?? 0 }
+
+    /// The nodes whose links have no room for the entries of this leader.
+    func congestedPeers(of replica: Replica, limits: LinkLimits) -> [NodeID] {
+        links.compactMap { node, waiting in
+            let bytes = waiting.value
+            guard bytes > limits.entries else { return nil }
+            return bytes > limits.reserve || replica.raft.hasEntriesInFlight(to: node) ? node : nil
+        }
+    }
+}

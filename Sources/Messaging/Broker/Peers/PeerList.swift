@@ -1,0 +1,83 @@
+import PeerProtocol
+import Primitives
+
+/// What this node knows about another node.
+struct Peer {
+    var id: NodeID
+    var isUp = false
+    var isSuspected = false
+    /// As the node last reported. A node that is drained, or whose disk has problems, gets no leaderships.
+    var mayLead = true
+    /// As the node last reported: its disk has room for guaranteed messages.
+    var hasRoom = true
+    /// As the node last reported.
+    var isShortOfMemory = false
+    /// When the peer sent its last pulse, by its own clock, and when it arrived here.
+    var pulse: (sent: Instant, at: Instant)?
+    var lastHeard = Instant.zero
+    /// When the link was established. A node that has just started is still busy reading its log.
+    var upSince = Instant.zero
+
+    /// True if the node can take over a leadership.
+    var mayTakeOver: Bool { isUp && !isSuspected && mayLead }
+}
+
+/// The other nodes, sorted by id.
+struct PeerList: Sequence {
+    private var peers: [Peer]
+
+    init(_ nodes: [NodeID]) { peers = nodes.map { Peer(id: $0) } }
+
+    var isEmpty: Bool { peers.isEmpty }
+    func makeIterator() -> IndexingIterator<[Peer]> { peers.makeIterator() }
+    subscript(node: NodeID) -> Peer? { peers.first { $0.id == node } }
+
+    private func index(of node: NodeID) -> Int? { peers.firstIndex { $0.id == node } }
+
+    /// Records a new link. The peer may have restarted, so everything that it reported earlier is forgotten.
+    @discardableResult
+    mutating func connect(_ node: NodeID, at now: Instant) -> Peer {
+        let peer = Peer(id: node, isUp: true, lastHeard: now, upSince: now)
+        remove(node)
+        peers.insert(peer, at: peers.firstIndex { $0.id > node } ?? peers.count)
+        return peer
+    }
+
+    /// Returns nil if the node is unknown.
+    mutating func disconnect(_ node: NodeID) -> Peer? {
+        guard let index = index(of: node) else { return nil }
+        peers[index].isUp = false
+        return peers[index]
+    }
+
+    mutating func remove(_ node: NodeID) { peers.removeAll { $0.id == node } }
+
+    mutating func suspect(_ node: NodeID) { if let index = index(of: node) { peers[index].isSuspected = true } }
+
+    /// Records a sign of life. Returns whether the peer was suspected until now, or nil if it is unknown.
+    mutating func recordMessage(from node: NodeID, at now: Instant) -> Bool? {
+        guard let index = index(of: node) else { return nil }
+        peers[index].lastHeard = now
+        guard peers[index].isSuspected else { return false }
+        peers[index].isSuspected = false
+        return true
+    }
+
+    /// Returns the updated peer, or nil if it is unknown.
+    mutating func record(_ pulse: NodePulse, from node: NodeID, at now: Instant) -> Peer? {
+        guard let index = index(of: node) else { return nil }
+        peers[index].pulse = (pulse.sent, now)
+        peers[index].hasRoom = pulse.hasRoom
+        peers[index].isShortOfMemory = pulse.isShortOfMemory
+        return peers[index]
+    }
+
+    mutating func setMayLead(_ mayLead: Bool, of node: NodeID) {
+        if let index = index(of: node) { peers[index].mayLead = mayLead }
+    }
+
+    /// Keeps an interval in which this process was paused from counting as silence of the peers.
+    mutating func discountSilence(_ interval: Interval) {
+        for index in peers.indices { peers[index].lastHeard = peers[index].lastHeard + interval }
+    }
+}

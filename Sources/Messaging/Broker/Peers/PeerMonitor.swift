@@ -1,0 +1,110 @@
+import DequeModule
+import Hubs
+import PeerProtocol
+import Primitives
+import Raft
+
+/// The shard's failure detector. It reacts to links that come up or go down and to peers that fall silent, and sends
+/// the keepalives by which peers monitor this node.
+final class PeerMonitor {
+    private var nextKeepalive: Instant
+
+    private let context: ShardContext
+    private let timekeeper: Timekeeper
+    private let elections: Elections
+    private let leaderships: LeadershipTransfers
+    private let ownerships: Ownerships
+
+    init(
+        _ context: ShardContext,
+        timekeeper: Timekeeper,
+        elections: Elections,
+        leaderships: LeadershipTransfers,
+        ownerships: Ownerships
+    ) {
+        self.context = context
+        self.timekeeper = timekeeper
+        self.elections = elections
+        self.leaderships = leaderships
+        self.ownerships = ownerships
+        nextKeepalive = context.now
+    }
+
+    func linkCameUp(to node: NodeID, waiting: (any SharedCount)?) {
+        context.links.watch(node, waiting: waiting)
+        if context.peers[node]?.isSuspected == true { context.outbox.events.append(.peerRecovered(node)) }
+        let peer = context.peers.connect(node, at: context.now)
+        if !leaderships.isStanding, context.settings.shard == 0 {
+            context.outbox.peers.append(Envelope(node, .standing(mayLead: false)))
+        }
+        timekeeper.sendPulse(to: peer, asks: true)
+        ownerships.announce(to: node)
+        for replica in context.replicas.all where replica.replay.isReplaying { replica.tellReplay() }
+        elections.campaignWhereNobodyLeads()
+    }
+
+    func linkWentDown(to node: NodeID) {
+        context.links.watch(node, waiting: nil)
+        guard let peer = context.peers.disconnect(node) else { return }
+        suspect(peer, silent: .zero)
+        leaderships.peerIsDown(node)
+        for replica in context.replicas.all {
+            replica.owner?.streams.remove(node)
+            if replica.isServing {
+                replica.roomOwner?.remove(node)
+                replica.keyOwner?.track(node, false)
+            }
+            replica.sender.end(to: node, succeeded: false)
+            replica.receiver.peerIsDown(node)
+        }
+        for relay in context.relays.all where relay.owner == node { relay.loseOwner() }
+        if context.control.version > 0, context.control.member(node) == nil { context.peers.remove(node) }
+    }
+
+    /// Records that a message has arrived from the node. Returns false if the message must be ignored.
+    func admitMessage(from node: NodeID) -> Bool {
+        // Several former members could form a majority of an old configuration and mislead this node.
+        guard !context.isFormer(node), let wasSuspected = context.peers.recordMessage(from: node, at: context.now)
+        else { return false }
+        if wasSuspected {
+            context.outbox.events.append(.peerRecovered(node))
+            // A starting node's link is up before its brokers are, so earlier campaigns may have lacked its vote.
+            elections.campaignWhereNobodyLeads()
+        }
+        return true
+    }
+
+    /// The peer has announced whether it accepts leaderships.
+    func noteEligibility(of node: NodeID, mayLead: Bool) {
+        guard let peer = context.peers[node], peer.mayLead != mayLead else { return }
+        context.peers.setMayLead(mayLead, of: node)
+        if mayLead { leaderships.expect(node) }
+    }
+
+    /// A keepalive reaches every shard of the peer, so only shard 0 sends them.
+    func sendKeepaliveIfDue() {
+        guard context.settings.shard == 0, nextKeepalive <= context.now else { return }
+        nextKeepalive = context.now + context.settings.keepalive
+        context.broadcast(.keepalive)
+    }
+
+    func checkLiveness() {
+        for peer in context.peers where peer.isUp && !peer.isSuspected {
+            let silent = context.now - peer.lastHeard
+            if silent > context.settings.suspectAfter { suspect(peer, silent: silent) }
+        }
+        // A frozen process keeps its connections open, but its partitions still need another owner.
+        for peer in context.peers
+        where peer.isSuspected && context.now - peer.lastHeard > context.settings.degradedAfter {
+            for relay in context.relays.all where relay.owner == peer.id { relay.loseOwner(since: peer.lastHeard) }
+        }
+    }
+
+    private func suspect(_ peer: Peer, silent: Interval) {
+        if !peer.isSuspected {
+            context.peers.suspect(peer.id)
+            context.outbox.events.append(.peerSuspected(peer.id, silent: silent))
+        }
+        elections.replaceLeader(peer)
+    }
+}

@@ -1,0 +1,93 @@
+import Hubs
+import Placement
+import Primitives
+import Raft
+
+/// Decides when this shard's replicas campaign. They go in placement order, well before Raft's election timeout, which
+/// keeps failovers short and avoids split votes.
+final class Elections {
+    private let context: ShardContext
+    private let leaderships: LeadershipTransfers
+
+    init(_ context: ShardContext, leaderships: LeadershipTransfers) {
+        self.context = context
+        self.leaderships = leaderships
+    }
+
+    /// Updates the conditions under which Raft may start and win an election on its own timer.
+    func prepareTick(of replica: Replica) {
+        replica.raft.holdsBack = holdsBack(replica)
+        if replica.raft.leader == nil { replica.raft.excused = formerVoters(of: replica) }
+    }
+
+    /// Lets the groups that a suspected peer led elect another leader. Suspicion is only a hint: votes make a leader.
+    func replaceLeader(_ peer: Peer) {
+        for replica in context.replicas.all where replica.raft.leader == peer.id {
+            replica.raft.forgetLeader()
+            if replica.leaderLostAt == nil { replica.leaderLostAt = peer.lastHeard }
+            scheduleCampaign(replica, without: peer.id, spacing: context.settings.rankDelay)
+            replica.mark()
+        }
+    }
+
+    /// For groups without a leader, the preferred owner campaigns first, and the others give it a head start.
+    func campaignWhereNobodyLeads() {
+        for replica in context.replicas.all where replica.raft.leader == nil && replica.campaignAt == nil {
+            scheduleCampaign(replica, without: nil, spacing: context.settings.rankDelay * 3)
+        }
+    }
+
+    /// Schedules a campaign after `spacing` times this node's rank: its place among the group's live voters in
+    /// placement order, where the preferred owner is first. Replicas that are replaying come last.
+    private func scheduleCampaign(_ replica: Replica, without dead: NodeID?, spacing: Interval) {
+        guard replica.raft.membership.isVoter(context.settings.node), !replica.isFaulty, leaderships.mayLead else {
+            return
+        }
+        var order = replica.raft.membership.voters
+        if let partition = replica.group.partition, let table = context.control.placement {
+            order = table.replicas[Int(partition.rawValue)]
+        }
+        // The others first get the time to repeat their campaigns.
+        var rank = replica.replay.isReplaying ? UInt64(order.count) + 6 : 0
+        for node in order {
+            if node == context.settings.node { break }
+            if !replica.replay.isReplaying, replica.isReplaying(at: node) { continue }
+            if node != dead, context.peers.contains(where: { $0.id == node && $0.isUp && !$0.isSuspected }) {
+                rank += 1
+            }
+        }
+        replica.campaignAt = context.now + spacing * rank
+        replica.campaignsLeft = 2
+    }
+
+    func campaignIfDue(_ replica: Replica) {
+        guard let due = replica.campaignAt, due <= context.now, !holdsBack(replica) else { return }
+        replica.campaignAt = nil
+        guard replica.raft.leader == nil, leaderships.mayLead else { return }
+        // A candidate is already waiting for votes.
+        if replica.raft.role != .candidate { replica.raft.campaign() }
+        // Voters that had not noticed the failure refuse, and a replica that is behind cannot win. So the campaign is
+        // repeated a few times before the election timeout.
+        if replica.campaignsLeft > 0 {
+            replica.campaignsLeft -= 1
+            replica.campaignAt = context.now + context.settings.rankDelay * 3
+        }
+        replica.mark()
+    }
+
+    /// The voters of a group that are no longer members of the cluster.
+    private func formerVoters(of replica: Replica) -> [NodeID] {
+        guard context.control.version > 0 else { return [] }
+        let membership = replica.raft.membership
+        return (membership.voters + membership.outgoing).filter { context.control.member($0) == nil }
+    }
+
+    /// True if the replica must not campaign yet, because this node has just started and some voters are unreachable.
+    /// Example: all machines were restored from images taken one after the other. The node with the newest image has to
+    /// take part in the first election, or its entries are lost. Once the group has had a leader, an election is a
+    /// failover that clients are waiting for, so it is never delayed.
+    private func holdsBack(_ replica: Replica) -> Bool {
+        guard context.now - context.begunAt < context.settings.meetingTime, !replica.hasHadLeader else { return false }
+        return !replica.raft.membership.voters.allSatisfy(context.isReachable)
+    }
+}

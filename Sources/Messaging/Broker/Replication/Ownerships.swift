@@ -1,0 +1,108 @@
+import Hubs
+import PeerProtocol
+import Primitives
+import Raft
+
+/// Starts and stops this shard's owners as their replicas win and lose elections, and announces them to other nodes.
+final class Ownerships {
+    private var nextAnnouncement: Instant
+
+    private let context: ShardContext
+    private let timekeeper: Timekeeper
+    private let doubt: DoubtTracker
+    private let controlAgent: ControlAgent
+    private let memberships: MembershipChanges
+    private let leaderships: LeadershipTransfers
+    private let replicaCount: ReplicaCount
+
+    init(
+        _ context: ShardContext,
+        timekeeper: Timekeeper,
+        doubt: DoubtTracker,
+        controlAgent: ControlAgent,
+        memberships: MembershipChanges,
+        leaderships: LeadershipTransfers,
+        replicaCount: ReplicaCount
+    ) {
+        self.context = context
+        self.timekeeper = timekeeper
+        self.doubt = doubt
+        self.controlAgent = controlAgent
+        self.memberships = memberships
+        self.leaderships = leaderships
+        self.replicaCount = replicaCount
+        nextAnnouncement = context.now
+    }
+
+    func roleChanged(_ replica: Replica, to soft: SoftState) {
+        if replica.group == .control {
+            context.outbox.events.append(.controlLeader(soft.leader, term: soft.term))
+            controlAgent.roleChanged(replica)
+        }
+        if soft.leader != nil { replica.hasHadLeader = true }
+        if soft.leader == nil, replica.leaderLostAt == nil { replica.leaderLostAt = context.now }
+        if let leader = soft.leader, leader != context.settings.node, replica.raft.role != .leader {
+            replica.leaderLostAt = nil
+        }
+        if soft.role == .leader { memberships.beganToLead(replica) } else { replica.sender.endAll() }
+        guard let owner = replica.owner else { return }
+        if soft.role == .leader, context.settings.planted == .serveBeforeNoop { beginServing(replica, owner) }
+        guard owner.isServing, soft.role != .leader || soft.term != owner.term else { return }
+        // The relay goes first, so that it keeps the commands that this owner can no longer answer for the next owner.
+        context.relays[owner.partition]?.endOwnership()
+        owner.end()
+        context.outbox.events.append(.lostOwnership(owner.partition, term: owner.term, newOwner: soft.leader))
+    }
+
+    /// Starts to serve a partition. Called when the leader has applied the first entry of its own term.
+    func beginServing(_ replica: Replica, _ owner: Owner) {
+        guard timekeeper.knowsTime(for: owner) else {
+            replica.awaitsTimeIn = replica.raft.term
+            return
+        }
+        replica.awaitsTimeIn = 0
+        guard owner.begin() else { return }
+        let relay = context.relays[owner.partition]
+        memberships.beganToServe(replica)
+        leaderships.gained(replica, isNew: replica.leaderLostAt == nil || relay?.claimant != context.settings.node)
+        let silence = replica.leaderLostAt.map { context.now - $0 }
+        replica.campaignAt = nil
+        replica.leaderLostAt = nil
+        if replica.raft.leadsInDoubt { doubt.notePossibleLoss(in: owner.partition) }
+        context.counters.ownershipsWon += 1
+        context.outbox.events.append(.becameOwner(owner.partition, term: owner.term, silence: silence))
+        context.broadcast(.owners([.init(partition: owner.partition, term: owner.term)]))
+        replicaCount.beganToServe(replica)
+        relay?.note(context.settings.node, term: owner.term)
+    }
+
+    /// Retries `beginServing` for a leader that was only waiting for the cluster's time.
+    func serveIfTimeIsKnown(_ replica: Replica, _ owner: Owner) {
+        if replica.awaitsTimeIn == replica.raft.term, replica.raft.role == .leader, timekeeper.knowsTime(for: owner) {
+            beginServing(replica, owner)
+        }
+    }
+
+    // MARK: Announcements
+
+    func announceIfDue() {
+        guard nextAnnouncement <= context.now else { return }
+        nextAnnouncement = context.now + context.settings.ownersInterval
+        let list = ownedPartitions
+        if !list.isEmpty { context.broadcast(.owners(list)) }
+    }
+
+    /// Brings a newly connected node up to date on the groups that this shard leads.
+    func announce(to node: NodeID) {
+        let list = ownedPartitions
+        if !list.isEmpty { context.outbox.peers.append(Envelope(node, .owners(list))) }
+        replicaCount.tellAll(node)
+    }
+
+    private var ownedPartitions: [PeerMessage.Ownership] {
+        context.replicas.all.compactMap { replica in
+            guard let owner = replica.owner, owner.isServing else { return nil }
+            return PeerMessage.Ownership(partition: owner.partition, term: owner.term)
+        }
+    }
+}

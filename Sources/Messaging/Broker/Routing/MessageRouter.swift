@@ -1,0 +1,238 @@
+import DequeModule
+import Hubs
+import Keys
+import PeerProtocol
+import Primitives
+import Raft
+import Rooms
+
+/// Dispatches messages from nodes, shards and the hub to the part of the broker that handles them.
+final class MessageRouter {
+    /// Swapped with the hub's requests while these are routed, so that a turn allocates nothing.
+    private var currentRequests: [(shard: Int, request: RoomRequest)] = []
+
+    private let context: ShardContext
+    private let driver: RaftDriver
+    private let keys: KeyAccess
+    private let peerMonitor: PeerMonitor
+    private let timekeeper: Timekeeper
+    private let controlFollower: ControlFollower
+    private let controlAgent: ControlAgent
+    private let memberships: MembershipChanges
+    private let replicaCount: ReplicaCount
+    private let digests: DigestMaker
+    private let comparison: ReplicaComparison
+    private let load: LoadMonitor
+
+    init(
+        _ context: ShardContext,
+        driver: RaftDriver,
+        keys: KeyAccess,
+        peerMonitor: PeerMonitor,
+        timekeeper: Timekeeper,
+        controlFollower: ControlFollower,
+        controlAgent: ControlAgent,
+        memberships: MembershipChanges,
+        replicaCount: ReplicaCount,
+        digests: DigestMaker,
+        comparison: ReplicaComparison,
+        load: LoadMonitor
+    ) {
+        self.context = context
+        self.driver = driver
+        self.keys = keys
+        self.peerMonitor = peerMonitor
+        self.timekeeper = timekeeper
+        self.controlFollower = controlFollower
+        self.controlAgent = controlAgent
+        self.memberships = memberships
+        self.replicaCount = replicaCount
+        self.digests = digests
+        self.comparison = comparison
+        self.load = load
+    }
+
+    // MARK: From nodes, including this one
+
+    func receive(_ message: PeerMessage, from node: NodeID) {
+        switch message {
+        // For Raft groups.
+        case .raft(let group, let raftMessage): driver.receive(raftMessage, to: group, from: node)
+        case .snapshotChunk(let chunk): context.replicas[chunk.group]?.receiver.receive(chunk, from: node)
+        case .snapshotProgress(let group, let index, let received):
+            context.replicas[group]?.sender.noteProgress(of: node, index: index, received: received)
+        case .snapshotRequest(let group): context.replicas[group]?.sender.receiveRequest(from: node)
+        case .replaying(let group, let isOn):
+            context.replicas[group]?.replay.hear(node, isReplaying: isOn, at: context.now)
+        case .retireRequest(let group):
+            if let replica = context.replicas[group] { memberships.receiveRetireRequest(replica, from: node) }
+        case .retire(let group, let epoch, let term):
+            if let replica = context.replicas.retire(group, epoch: epoch, term: term) { memberships.removed(replica) }
+
+        case .digestRequest(let group, let index, let from):
+            digests.answerRequest(group, at: index, from: from, for: node)
+        case .digest(let digest): comparison.receive(digest, from: node)
+        case .outvoted(let group, let index):
+            // The replica may have been replaced in the meantime.
+            guard let replica = context.replicas[group], replica.raft.leader == node, replica.digestIndex == index
+            else { return }
+            replica.markDamaged()
+
+        // For owners.
+        case .publish(let stream):
+            let group = GroupID(partition: stream.partition)
+            if let owner = context.replicas[group]?.owner, owner.isServing {
+                owner.receive(stream, from: node)
+            } else {
+                context.send(stream.refusal(owner: otherOwner(stream.partition)), to: node)
+            }
+        case .announce(let partition, let room, let body):
+            context.replicas.roomOwner(serving: partition)?.announce(room, body)
+        case .announceCounted(let partition, let token, let room, let body):
+            guard let receivers = context.replicas.roomOwner(serving: partition)?.announce(room, body) else { return }
+            context.send(.received(partition, token: token, UInt32(clamping: receivers)), to: node)
+        case .fetch(let request):
+            if let owner = context.replicas.roomOwner(serving: request.partition) {
+                owner.receive(request, from: node)
+            } else {
+                context.send(request.reply(.notOwner(otherOwner(request.partition))), to: node)
+            }
+        case .uninterested(let partition, let room):
+            context.replicas.roomOwner(serving: partition)?.remove(node, from: room)
+        case .acknowledge(let partition, let updates): context.replicas.roomOwner(serving: partition)?.receive(updates)
+        case .subscribers(let partition, let token, let counts):
+            context.replicas.roomOwner(serving: partition)?.receive(counts, token: token, from: node)
+        case .patterns(let partition, let token, let counts):
+            context.replicas.roomOwner(serving: partition)?.receive(counts, token: token, from: node)
+        case .patternChanges(let partition, let token, let changes):
+            context.replicas.roomOwner(serving: partition)?.receive(changes, token: token, from: node)
+        case .channelQuery(let partition, let token, let query):
+            context.replicas.roomOwner(serving: partition)?.receive(query, token: token, from: node)
+        case .keyRead(let read):
+            if let owner = context.replicas.keyOwner(serving: read.partition) {
+                let asker = KeyOwner.Read.Asker.relay(node, token: read.token)
+                owner.take(KeyOwner.Read(asker: asker, relay: read.relay, batch: read.batch))
+            } else {
+                let status = KeyReadReply.Status.notOwner(otherOwner(read.partition))
+                let reply = KeyReadReply(partition: read.partition, token: read.token, status: status)
+                context.send(.keyReadReply(reply), to: node)
+            }
+
+        case .trackKeys(let partition, let isOn): context.replicas.keyOwner(serving: partition)?.track(node, isOn)
+
+        // For relays.
+        case .published(let results): context.relays[rooms: results.partition]?.receive(results)
+        case .publishRefused(let refusal): context.relays[refusal.partition]?.receive(refusal, from: node)
+        case .fetched(let reply): context.relays[rooms: reply.partition]?.receive(reply, from: node)
+        case .publications(let partition, let room, let epoch, let publications):
+            context.relays[rooms: partition]?.receive(room, epoch, publications, from: node)
+        case .noted(let partition, let token):
+            context.relays[rooms: partition]?.receive(.noted, to: token, from: node)
+        case .received(let partition, let token, let count):
+            context.relays[rooms: partition]?.receive(.received(Int(count)), to: token, from: node)
+        case .channelReply(let partition, let token, let reply):
+            context.relays[rooms: partition]?.receive(.channels(reply), to: token, from: node)
+        case .keyResults(let results): context.relays[keys: results.partition]?.receive(results)
+        case .keyReadReply(let reply): context.relays[keys: reply.partition]?.receive(reply, from: node)
+        case .keyServed(let served): context.relays[keys: served.partition]?.receive(served)
+        case .keysChanged(let changed): context.relays[keys: changed.partition]?.receive(changed)
+        case .owners(let list):
+            for row in list { context.relays[row.partition]?.note(node, term: row.term) }
+
+        case .copies(let counts): replicaCount.receive(counts)
+        case .presence(let partition, let message): receive(message, about: partition, from: node)
+
+        // Between nodes. The node itself handles operators' requests and quotas.
+        case .keepalive, .adminRequest, .adminReply, .quotaUsage: break
+        case .standing(let mayLead): peerMonitor.noteEligibility(of: node, mayLead: mayLead)
+        case .pulse(let pulse): timekeeper.receivePulse(pulse, from: node)
+        case .loads(let loads): controlAgent.controlLeader?.receive(loads, from: node)
+        case .settings(let shared): controlAgent.controlLeader?.receive(shared, from: node)
+        case .controlRequest(let token, let request): controlAgent.receive(request, token: token, from: node)
+        case .controlReply(let token, let reply): controlAgent.receive(reply, token: token)
+        }
+    }
+
+    private func receive(_ message: PresenceMessage, about partition: PartitionID, from node: NodeID) {
+        switch message {
+        case .toOwner(let message):
+            // A node that has just started may not know all members of the cluster yet. The relay asks again.
+            guard context.control.featureLevel >= FeatureLevel.presence else { return }
+            context.replicas.roomOwner(serving: partition)?.neededPresence.receive(message, from: node)
+        case .toRelay(let message):
+            guard let relay = context.relays[rooms: partition], relay.owner == node else { return }
+            relay.neededPresence.receive(message)
+        }
+    }
+
+    /// Returns the node that claims the partition. Nil if that is this node, because it does not serve the partition.
+    private func otherOwner(_ partition: PartitionID) -> NodeID? {
+        let node = context.relays[partition]?.claimant
+        return node == context.settings.node ? nil : node
+    }
+
+    // MARK: From shards, including this one
+
+    func handle(_ message: ShardMessage) {
+        switch message {
+        case .request(let request): receive(request)
+        case .hub(let message): context.hub.receive(message)
+        case .fromRedis(let message): context.hub.receiveFromRedis(message)
+        case .keyBatch(let hub, let token, let partition, let batch, let deadline):
+            context.relays[keys: partition]?.execute(batch, hub: hub, token: token, deadline: deadline)
+        case .keyRead(let hub, let token, let partition, let batch):
+            keys.readKeys(partition, batch, hub: hub, token: token)
+        case .cancelWait(let partition, let ticket): context.relays[keys: partition]?.cancel(ticket: ticket)
+        case .trackKeys(let hub, let partition, let isOn): context.relays[keys: partition]?.track(hub: hub, isOn)
+        case .mirrorKeys(let shard, let partition, let isOn): context.relays[keys: partition]?.mirror(at: shard, isOn)
+        case .keysChanged(let changes): context.mirrors.note(changes)
+        case .control(let bytes): controlFollower.adopt(encoded: bytes)
+        case .loads(let shard, let loads, let rooms): load.record(loads, busiest: rooms, of: shard)
+        case .emptied(let shard): controlAgent.noteEmpty(shard: shard)
+        case .presence(let partition, let message): receive(message, about: partition, from: context.settings.node)
+        }
+    }
+
+    // MARK: From the hub
+
+    /// Routes the requests that the hub has made so far. Returns false if there were none.
+    func routeHubRequests() -> Bool {
+        guard !context.hub.requests.isEmpty else { return false }
+        swap(&context.hub.requests, &currentRequests)
+        for (shard, request) in currentRequests {
+            if shard == context.settings.shard {
+                receive(request)
+            } else {
+                context.outbox.shards.append((shard, .request(request)))
+            }
+        }
+        currentRequests.removeAll(keepingCapacity: true)
+        return true
+    }
+
+    private func receive(_ request: RoomRequest) {
+        guard case .announceCounted(let hub, let token, let partition, let room, let body) = request,
+            let owner = ownerHere(partition)
+        else { return context.relays.receive(request) }
+        context.tell(.received(token, .success(owner.announce(room, body))), to: hub)
+    }
+
+    /// Returns the owner of a partition of rooms if it is on this shard and the relay uses it too. A request to it
+    /// cannot get lost, so the relay need not keep it.
+    private func ownerHere(_ partition: PartitionID) -> RoomOwner? {
+        context.relays[rooms: partition]?.owner == context.settings.node
+            ? context.replicas.roomOwner(serving: partition) : nil
+    }
+
+    /// Like `Hub.publish`, but counts the subscribers that the message is sent to. Returns the count if the room is
+    /// owned here and nothing is queued before the message. Otherwise the count arrives as `.received`.
+    func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) -> Int? {
+        if !context.agenda.hasMessages, context.hub.requests.isEmpty, !context.hub.stores(room),
+            let owner = ownerHere(context.settings.hub.map.partition(of: room))
+        {
+            return owner.announce(room, body)
+        }
+        context.hub.publishCounted(token, room: room, body: body)
+        return nil
+    }
+}
