@@ -7,7 +7,7 @@ import Logging
 import NIOCore
 
 extension NodeService {
-    /// Starts what serves the hubs of a node in cluster mode, or in standalone mode, which is a cluster of one node.
+    /// Starts the backplane of a node in cluster mode, or in standalone mode, which is a cluster of one node.
     static func startCluster(_ setup: NodeSetup, _ parts: inout RunningParts) async throws -> NodeBackplane {
         let configuration = setup.configuration
         let loops = setup.makeLoops()
@@ -23,7 +23,7 @@ extension NodeService {
         if let mesh { parts.add(.mesh) { await mesh.stop() } }
         let cluster = try await KnownCluster.find(setup, storage, mesh)
 
-        // From here on, the node can be stopped in order.
+        // From here on, the node can shut down cleanly.
         let stopRequest = await StopRequest(setup.logger, handlesSignals: !setup.showsBackup)
         let events = EventLog()
         if let notice = cluster.restoreNotice { events.append(kind: "recovery", notice) }

@@ -136,7 +136,7 @@ actor NodeDrain {
         return task
     }
 
-    // MARK: Course
+    // MARK: Progress
 
     private func run(_ own: Int, _ directives: [Drain.Directive]) async {
         var directives = directives
@@ -220,7 +220,7 @@ actor NodeDrain {
         logger.notice("\(text)")
     }
 
-    // MARK: Questions
+    // MARK: Queries
 
     /// Nil unless the node is draining or drained.
     func report() async -> StatusReport.Drain? {

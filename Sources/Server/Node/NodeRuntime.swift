@@ -75,7 +75,7 @@ struct NodeRuntime: Sendable {
 
     /// Carries out what a broker has decided. Called on a shard's loop.
     ///
-    /// - Parameter controlVersion: of the state of the control group that the broker has reached.
+    /// - Parameter controlVersion: the version of the control state that the broker has applied.
     func carryOut(_ decision: BrokerDecision, controlVersion: UInt64) {
         switch decision {
         case .members(let nodes, let former, let level):
@@ -83,7 +83,7 @@ struct NodeRuntime: Sendable {
         case .cluster(let cluster): learn(cluster)
         case .caughtUp(let shard): if storage.directory.caughtUp(shard, of: inboxes.indices.count) { endDoubt() }
         case .records(let records):
-            // The users of a backup must not log in to the node that shows it.
+            // Users stored in a backup must not be able to log in to the node that inspects it.
             guard !setup.showsBackup else { break }
             self.records.adopt(records)
             takeover.recordsChanged()

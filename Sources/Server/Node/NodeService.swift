@@ -10,7 +10,7 @@ import Primitives
 package enum NodeService {
     /// Runs the node `name` of `configuration` until it is stopped by SIGTERM, by SIGINT, by the cancellation of the
     /// task or by its removal from the cluster. It then drains the node (`NodeDrain`) and stops its parts in order
-    /// (`RunningParts`). A second signal ends the process at once.
+    /// (`RunningParts`). A second signal exits immediately.
     ///
     /// - Parameter join: Gossip addresses ("host:port") of a cluster to join. If empty, the node forms a new cluster
     ///   with the other nodes of `configuration`, unless it already belongs to one.

@@ -14,7 +14,7 @@ struct NodeSetup: Sendable {
     /// Gossip addresses of the cluster that the node is to join. Empty if it does not join one.
     let join: [String]
     let live: LiveSettings
-    /// Nil if clients have no tokens.
+    /// Nil if token authentication is off.
     let tokens: ClientTokens?
     /// Nil if clients cannot use TLS.
     let certificates: ClientCertificates?
@@ -22,7 +22,7 @@ struct NodeSetup: Sendable {
     let meshCertificates: MeshCertificates?
     /// Nil if clients may have any number of connections.
     let quota: ConnectionCounts?
-    /// Nil if users may publish as much as they like.
+    /// Nil if users have no publish rate limit.
     let publishQuota: UserRates?
     /// Nil if addresses have no rate limits.
     let addressQuota: AddressRates?
@@ -31,7 +31,7 @@ struct NodeSetup: Sendable {
     let refusalLog: RefusalLog
     let audit: AuditTrail
     let logger: Logger
-    /// The node only shows what a backup contains, so its scheduled messages stay where they are.
+    /// The node only serves a backup for inspection, so it does not publish scheduled messages.
     var showsBackup = false
     let usage = NodeUsage()
     let started = MonotonicClock.now()
@@ -41,7 +41,7 @@ struct NodeSetup: Sendable {
     /// The address on which the node listens, except for its admin port.
     var host: String { own.bind.isEmpty ? own.host : own.bind }
 
-    /// The logs that are not synced before everything that they acknowledge.
+    /// The logs whose entries may be acknowledged before they are synced.
     var laxLogs: LogDoubt {
         configuration.log.sync != .always ? .all : configuration.keys.sync != .always ? .keys : .none
     }

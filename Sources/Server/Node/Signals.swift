@@ -1,10 +1,10 @@
 import Dispatch
 
-/// Delivers signals to the process as a stream instead of letting them end it.
+/// Delivers signals to the process as a stream instead of letting them terminate it.
 enum Signals {
     private static let queue = DispatchQueue(label: "signals")
 
-    /// Yields an element when one of the signals arrives, from now until the process ends.
+    /// Yields an element when one of the signals arrives, from now until the process exits.
     static func stream(_ numbers: Int32...) async -> AsyncStream<Void> {
         let (stream, continuation) = AsyncStream.makeStream(of: Void.self)
         for number in numbers {

@@ -4,12 +4,12 @@ import Glibc
 import Logging
 
 /// A request to stop the node: SIGTERM, SIGINT, the cancellation of its task, or its removal from the cluster. A second
-/// signal ends the process at once, without waiting for clients.
+/// signal exits immediately, without waiting for clients.
 struct StopRequest: Sendable {
     private let requests: AsyncStream<Void>
     private let continuation: AsyncStream<Void>.Continuation
 
-    /// From now on, handles the signals, unless they belong to a command within which the node runs.
+    /// Installs the signal handlers, unless the node is embedded in a command that handles signals itself.
     init(_ logger: Logger, handlesSignals: Bool = true) async {
         let (requests, continuation) = AsyncStream.makeStream(of: Void.self)
         self.requests = requests
@@ -38,7 +38,7 @@ struct StopRequest: Sendable {
 }
 
 extension Logger {
-    /// Ends the process at once, because continuing could break a guarantee.
+    /// Exits immediately, because continuing could break a guarantee.
     func endProcess(_ reason: String, status: Int32 = 70) -> Never {
         critical("stopping at once", metadata: ["reason": "\(reason)"])
         LogOutput.standardError.flush()

@@ -1,7 +1,7 @@
 import Primitives
 
 extension Xoshiro256 {
-    /// A number in `range`, ends included.
+    /// A random number in `range`.
     mutating func pick(_ range: ClosedRange<UInt64>) -> UInt64 {
         range.lowerBound + below(range.upperBound - range.lowerBound + 1)
     }
@@ -12,20 +12,21 @@ extension Xoshiro256 {
 
     mutating func pick<T>(_ values: [T]) -> T { values[Int(below(UInt64(values.count)))] }
 
-    /// A span of so many microseconds, ends included.
+    /// A random duration in `range`, in microseconds.
     mutating func microseconds(_ range: ClosedRange<UInt64>) -> Interval { .microseconds(pick(range)) }
 
     mutating func milliseconds(_ range: ClosedRange<UInt64>) -> Interval {
         .microseconds(pick(range.lowerBound * 1000...range.upperBound * 1000))
     }
 
-    /// A span around `mean` with a long tail: mostly below twice the mean, one in sixteen up to eight times as long.
+    /// A duration around `mean` with a long tail: mostly below twice the mean, one in sixteen up to eight times as
+    /// long.
     mutating func around(_ mean: Interval) -> Interval {
         let span = Interval(nanoseconds: below(2 * mean.nanoseconds + 1))
         return chance(1, in: 16) ? span * 4 : span
     }
 
-    /// A generator of its own, so that one part's draws do not move another's.
+    /// An independent generator, so that one component's draws do not affect another's.
     mutating func split() -> Xoshiro256 { Xoshiro256(seed: next()) }
 
     mutating func shuffle<T>(_ values: inout [T]) {

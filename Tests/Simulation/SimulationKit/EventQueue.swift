@@ -3,14 +3,14 @@ import Hubs
 import PeerProtocol
 import Primitives
 
-/// What happens at a node; dropped when the node has died since, put off while it is paused.
+/// An event at a node. It is dropped if the node has died since, and deferred while the node is paused.
 enum NodeEvent {
     case tick
     /// The oldest frame in that lane of the link from that node.
     case deliver(from: Int, epoch: UInt32, PeerLane)
     case peerUp(Int)
     case peerDown(Int)
-    /// The batch under way is on the platter.
+    /// The batch in flight is durable.
     case synced
     /// A batch that found the disk full is tried again.
     case retryAppend
@@ -30,7 +30,7 @@ enum Event {
     case call(() -> Void)
 }
 
-/// Events by time; those of one instant in the order in which they were put in.
+/// Events ordered by time, then by insertion.
 struct EventQueue {
     private struct Row {
         var time: Instant

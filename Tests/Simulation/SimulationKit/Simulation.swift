@@ -3,7 +3,7 @@ import HistoryChecker
 import Primitives
 
 /// A whole cluster on one thread: brokers over real storage code on simulated disks, a simulated network, clients and
-/// faults, all driven by one queue of events and one seed. Two runs of a seed are equal to the last bit.
+/// faults, all driven by one queue of events and one seed. Two runs of a seed are identical.
 ///
 /// A run: start, a phase with faults, healing, then everything is read back and the history is checked.
 package final class Simulation {
@@ -22,7 +22,7 @@ package final class Simulation {
     var sometimes = SometimesCounts()
     var failures: [String] = []
 
-    // Chance, a stream for each part, so that parts do not move one another.
+    // One random generator per component, so that they do not affect each other.
     var networkChance: Xoshiro256
     var diskChance: Xoshiro256
     var faultChance: Xoshiro256
@@ -35,29 +35,29 @@ package final class Simulation {
     var nextConnection: UInt32 = 1
     var newestControl: ControlState?
     var isFaultPhase = true
-    /// Faults under way, by what ends them.
+    /// The closures that heal the active faults.
     var healers: [(id: Int, heal: () -> Void)] = []
     var nextHealer = 0
-    /// What clients asked of keys.
+    /// The history of operations on Redis keys.
     var keyOperations: [(key: String, operation: KeyHistory.Operation)] = []
     var pushed: Set<UInt64> = []
     var popped: Set<UInt64> = []
     var poppedTwice: Set<UInt64> = []
-    /// An owner of keys was lost that had answered what a majority may not have had.
+    /// An owner of Redis keys was lost after acknowledging writes that may not have reached a majority.
     var mayLackKeys = false
-    /// The replica whose log on disk has other bytes than it should (see `changeLog`).
+    /// The replica whose log on disk was altered (see `changeLog`).
     var changedLog: (node: NodeID, group: GroupID)?
     /// The partitions of which a node has said that acknowledged entries may be missing.
     var reportedLosses: Set<PartitionID> = []
-    /// The feature level of the programs with which the cluster is founded.
+    /// The feature level of the binaries with which the cluster is founded.
     let firstLevel: UInt16
-    /// A second process of the node whose disk may decay.
+    /// A second process of the node whose disk may be corrupted.
     var clone: Clone?
-    /// The one node whose disk may decay: every partition keeps a quorum of sound replicas.
+    /// The one node whose disk may be corrupted: every partition keeps a quorum of sound replicas.
     var fragileNode: Int
-    /// Nodes that are well again at the end: some of them in a liveness run, all of them otherwise.
+    /// Nodes that are healed at the end: some of them in a liveness run, all of them otherwise.
     var core: [Int]
-    /// Changes of members were under way when a liveness run chose its core.
+    /// Changes of membership were in progress when a liveness run chose its core.
     var wasChanging = false
 
     package init(seed: UInt64, options: SimulationOptions = SimulationOptions()) {
@@ -166,11 +166,11 @@ package final class Simulation {
     }
 }
 
-/// What became of a seed.
+/// The outcome of one seed's run.
 package struct SimulationResult: Sendable {
     package var seed: UInt64
     package var options: SimulationOptions
-    /// Broken promises; empty for a good run.
+    /// Violated guarantees. Empty if the run passed.
     package var failures: [String]
     package var sometimes: SometimesCounts
     /// Equal for two runs of the seed.
@@ -179,17 +179,17 @@ package struct SimulationResult: Sendable {
     package var records: Int
     package var acknowledged: Int
     package var virtualTime: Interval
-    /// Nodes that a liveness run left broken, and whether changes of members were under way then.
+    /// Nodes that a liveness run left broken, and whether changes of membership were in progress then.
     package var abandoned: Int
     package var wasChanging: Bool
-    /// Lines of text, when they were asked for.
+    /// Empty unless tracing is on.
     package var trace: [String]
-    /// What the seed drew.
+    /// The parameters drawn from the seed.
     package var shape: String
 
     package var isGood: Bool { failures.isEmpty }
 
-    /// What to print about a failed seed: what broke, and how to see it again.
+    /// What to print about a failed seed: what broke, and how to reproduce it.
     package var report: String {
         """
         seed \(seed) (\(shape)):

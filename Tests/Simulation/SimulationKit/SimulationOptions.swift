@@ -1,6 +1,6 @@
 import Primitives
 
-/// A bug put in on purpose: a simulation that does not find it is itself the bug.
+/// A deliberate bug that tests the simulation itself, which must detect it.
 package enum PlantedBug: String, CaseIterable, Sendable {
     /// Storage says that a batch is durable before it is synced; a power cut loses it.
     case skipFsync
@@ -10,11 +10,11 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case forgetProducers
     /// A new owner serves from its election on: before its no-op is applied, and without asking a quorum.
     case serveBeforeNoop
-    /// A damaged replica goes on as if it were whole.
+    /// A damaged replica carries on as if it were intact.
     case ignoreDamage
-    /// A node whose disk went back in time votes as if it had everything that it acknowledged.
+    /// A node whose disk was rolled back votes as if it had everything that it acknowledged.
     case trustOldDisk
-    /// A node on a copy of its data directory takes part at once.
+    /// A node on a cloned data directory takes part immediately.
     case trustCopy
     /// Reads see expiries that the log has not reached.
     case readAheadOfLog
@@ -29,12 +29,12 @@ package struct SimulationOptions: Sendable {
     /// Faults end only for a core of the nodes; the rest stays broken, and the core must make progress.
     package var isLiveness = false
     package var planted: PlantedBug?
-    /// When the cluster is well again, one replica's log gets other bytes, which must be found and replaced.
+    /// After the faults have healed, one replica's log is altered. The cluster must detect and replace it.
     package var changesLog = false
     /// Disks are restored from images now and then, several at a time, or a second process starts from such an image.
     package var restoresDisks = false
     var turnsBack: Bool { restoresDisks || planted == .trustOldDisk || planted == .trustCopy }
-    /// When the cluster is well again, most or all of its machines are restored from images of different moments.
+    /// After the faults have healed, most or all of its machines are restored from images taken at different times.
     /// Acknowledged messages may be lost then, but only with a report and a new epoch. There are only publishers.
     package var restoresMajority = false
     /// Clients come and go in rooms with presence, which must be exact in the end. Not for liveness runs, whose feature
@@ -50,7 +50,7 @@ package struct SimulationOptions: Sendable {
     package var hasLocks = false
     /// Keep every event as a line of text.
     package var isTraced = false
-    /// The length of the part with faults, in virtual time; nil to draw it.
+    /// The length of the fault phase in virtual time, or nil for a random length.
     package var faultPhase: Interval?
 
     package init(

@@ -1,6 +1,6 @@
 import Primitives
 
-/// What a run did, as one number and, when asked for, as text: two runs of one seed must agree to the last bit.
+/// A hash of a run's events and, optionally, their text. Two runs of a seed must have the same hash.
 struct Trace {
     private(set) var hash: UInt64 = 0
     private(set) var events: UInt64 = 0

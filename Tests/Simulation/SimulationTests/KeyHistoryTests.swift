@@ -4,7 +4,7 @@ import Testing
 
 @Suite
 struct KeyHistoryTests {
-    /// Operations as (client, action, from, to, result); `to` nil: nobody knows.
+    /// Operations as (client, action, from, to, result); `to` is nil if the outcome is unknown.
     static func violation(_ rows: [(UInt32, KeyHistory.Action, UInt64, UInt64?, UInt64?)]) -> String? {
         let operations = rows.map { client, action, from, to, result in
             KeyHistory.Operation(

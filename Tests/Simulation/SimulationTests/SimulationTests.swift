@@ -40,7 +40,7 @@ struct SimulationTests {
             acknowledged += result.acknowledged
         }
         guard seeds.count >= 200 else { return }
-        // The runs must have met what they are there for.
+        // The runs must have covered the situations that they are meant to test.
         #expect(acknowledged > 100 * seeds.count)
         // These belong to `changedLog`, `restoredDisks`, `restoredMajority` and `tables`.
         let elsewhere: [Sometimes] = [

@@ -1,7 +1,7 @@
 import Primitives
 
-/// What a node remembers of its data directory, in order to notice when it runs on something else: on a copy, or on a
-/// disk that lost its power before everything was on it.
+/// What a node stores about its data directory, so that the next start can detect a clone, a restore or a power failure
+/// (`DirectoryVerdict`).
 package struct DirectoryRecord: Equatable, Sendable {
     package static let file = "directory"
     private static let format: UInt8 = 1
@@ -9,18 +9,18 @@ package struct DirectoryRecord: Equatable, Sendable {
     /// The cluster that the directory belongs to, and when it was founded. Nil until the control group has said so.
     package var cluster: ClusterID?
     package var founded: Timestamp = 0
-    /// The version of the control group's state at the last change of members. `MemberList` has no room for it, because
-    /// older programs read that file.
+    /// The control state's version at the last membership change. It cannot be added to `MemberList`, because older
+    /// versions read that file.
     package var membersVersion: UInt64 = 0
     /// The `LOCK` file of the directory, which is made once and never replaced.
     package internal(set) var lock: FileBirth
-    /// Names the time between two starts of the machine. After the next one, the page cache is gone.
+    /// The kernel's boot ID at the last start. If it has changed, the page cache is gone.
     var boot: [UInt8]
-    /// The node has stopped in order, with everything on the disk.
+    /// The node shut down cleanly, with everything synced.
     var isClean = false
-    /// The logs that may lack their ends, until all of them have caught up with their leaders.
+    /// The logs that may lack their last entries. Cleared when all of them have caught up with their leaders.
     package internal(set) var doubt = LogDoubt.none
-    /// The directory is a copy or went back in time, and not all members have confirmed yet that no original runs.
+    /// The directory was cloned or rolled back, and some members have yet to confirm that the original is not running.
     package internal(set) var isUnconfirmed = false
 
     /// The directory may lack what the node has acknowledged.

@@ -1,17 +1,17 @@
 import Primitives
 
-/// How much a node has made durable: which start of it this is, and how far its write-ahead log is synced.
+/// How much a node has made durable: its incarnation, and how far its write-ahead log is synced.
 ///
-/// A node tells its peers, they keep it (`PeerWatermarks`), and they repeat it to each later start, which can then see
-/// whether its disk still has all of that (`StartHistory`). What is not synced is in no mark, so a loss that the sync
-/// policy allows never looks like a disk that went back in time.
+/// A node sends its watermark to its peers, which store it (`PeerWatermarks`) and send it back after each restart. The
+/// node can then check that its disk still has all of that (`StartHistory`). A watermark covers only synced records, so
+/// a loss that the sync policy allows never looks like a disk rollback.
 package struct DiskWatermark: Equatable, Sendable {
     /// The upper half is the number of the start, and the lower half is random.
     package var incarnation: UInt64
     /// The number of the last durable record of the write-ahead log.
     package var record: UInt64
 
-    /// How often a node tells its mark if that has changed.
+    /// How often a node sends its watermark, if it has changed.
     package static let interval = Interval.milliseconds(200)
 
     package init(incarnation: UInt64, record: UInt64) {
@@ -31,7 +31,7 @@ package struct DiskWatermark: Equatable, Sendable {
         writer.write(record)
     }
 
-    /// Returns nil if the bytes are too few. Later programs may append more.
+    /// Returns nil if the input is too short. Trailing bytes are ignored, so that later versions can add fields.
     package init?(decoding bytes: [UInt8]) {
         let mark = bytes.withUnsafeBytes { raw -> DiskWatermark? in
             var reader = ByteReader(raw)

@@ -1,4 +1,4 @@
-/// When and where a file was made. No program can give a copy the birth of its original.
+/// A file's inode and creation time. No copying tool can preserve them.
 package struct FileBirth: Equatable, Sendable {
     package var inode: UInt64 = 0
     /// In nanoseconds, or 0 if the file system does not keep it.
@@ -9,8 +9,8 @@ package struct FileBirth: Equatable, Sendable {
         self.time = time
     }
 
-    /// True if the two are certainly different files. Some network file systems keep no time and renumber their files,
-    /// which says nothing.
+    /// True if the two are certainly different files. Some network file systems keep no birth time and renumber their
+    /// files, so inodes alone prove nothing.
     package func differs(from file: FileBirth) -> Bool {
         switch (time, file.time) {
         case (0, 0): false

@@ -2,14 +2,15 @@ import Primitives
 
 /// The last `DiskWatermark` of each other node, and when they have to be saved.
 package struct PeerWatermarks: Sendable {
-    /// The node that was heard last comes last.
+    /// Least recently updated first.
     private var rows: [(node: NodeID, mark: DiskWatermark)] = []
     private var isChanged = false
     private var nextSave = Instant.zero
 
     /// Beyond that, the nodes that have been silent for the longest time are forgotten.
     private static let nodesMax = 1024
-    /// Images of two machines that are further apart than this and `DiskWatermark.interval` show that one is older.
+    /// If two machines are restored from images taken further apart than this plus `DiskWatermark.interval`, the older
+    /// one is detected.
     package static let saveInterval = Interval.seconds(1)
     private static let format: UInt8 = 1
 
@@ -17,8 +18,8 @@ package struct PeerWatermarks: Sendable {
 
     package subscript(node: NodeID) -> DiskWatermark? { rows.first { $0.node == node }?.mark }
 
-    /// A lower mark replaces a higher one, too: a node only tells its own after it has been told the one that is kept
-    /// here.
+    /// Even a lower watermark replaces the stored one. That is safe because a node sends its own only after it has
+    /// received the stored one, and so has noticed any loss.
     package mutating func hear(_ mark: DiskWatermark, from node: NodeID) {
         guard self[node] != mark else { return }
         rows.removeAll { $0.node == node }
@@ -27,9 +28,9 @@ package struct PeerWatermarks: Sendable {
         isChanged = true
     }
 
-    /// Returns the bytes to save if there is news and they are due. An idle cluster writes nothing.
+    /// Returns the bytes to save if something has changed and a save is due. An idle cluster writes nothing.
     ///
-    /// - Parameter now: nil if the node stops, and cannot wait.
+    /// - Parameter now: nil at shutdown, to save immediately.
     package mutating func takeUnsaved(at now: Instant?) -> [UInt8]? {
         guard isChanged, now ?? nextSave >= nextSave else { return nil }
         isChanged = false
@@ -44,7 +45,8 @@ package struct PeerWatermarks: Sendable {
         return writer.bytes
     }
 
-    /// Unreadable bytes give no marks: the other members have their own, and each node tells its mark again.
+    /// Starts empty if the bytes are unreadable. Other members also store the watermarks, and each node resends its
+    /// own.
     package init(decoding bytes: [UInt8]) {
         let read = try? bytes.withUnsafeBytes { raw -> [(node: NodeID, mark: DiskWatermark)] in
             var reader = ByteReader(raw)

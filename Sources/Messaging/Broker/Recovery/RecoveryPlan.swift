@@ -33,16 +33,16 @@ package enum RecoveryRefusal: Error, Equatable, Sendable, CustomStringConvertibl
 /// the survivors' disks, with the same result on each of them. Each node then carries it out on its own disk while it
 /// is stopped.
 ///
-/// A group without a majority continues from its most complete copy, by Raft's order of logs. Everything that a
-/// survivor knows to be committed is in that copy's log: with the same last term, the longer log contains the other,
+/// A group without a majority continues from its most complete replica, by Raft's order of logs. Everything that a
+/// survivor knows to be committed is in that replica's log: with the same last term, the longer log contains the other,
 /// and with a higher one, it comes from a leader that had all that was committed before (leader completeness, Raft
 /// 5.4.3).
 ///
-/// The node with that copy appends a membership change to the log, after which it alone votes
+/// The node with that replica appends a membership change to the log, after which it alone votes
 /// (`MembershipChange.recover`). For a partition of rooms, it also appends a command that begins new epochs. The
-/// entries have a term in which nobody has voted, and the whole log is marked as committed. Copies of the group on
+/// entries have a term in which nobody has voted, and the whole log is marked as committed. Replicas of the group on
 /// other survivors are discarded except for their votes: they could elect a leader among the old members, which would
-/// commit entries that this node lacks. The new leader adds those nodes as learners and fills them.
+/// commit entries that this node lacks. The new leader adds those nodes as learners and brings them up to date.
 ///
 /// If any group is rewritten, the control group is too, and removes the lost nodes. Their disks could otherwise form a
 /// majority of the old members if they returned.
@@ -51,21 +51,21 @@ package enum RecoveryRefusal: Error, Equatable, Sendable, CustomStringConvertibl
 /// appends the membership change to the log.
 package struct RecoveryPlan: Equatable, Sendable {
     package enum Outcome: Equatable, Sendable {
-        /// A majority of the copies is intact.
+        /// A majority of the replicas is intact.
         case unchanged
-        /// The group continues from this node's copy.
+        /// The group continues from this node's replica.
         case goesOn(NodeID)
-        /// No survivor has an intact copy. The group starts empty on this node.
+        /// No survivor has an intact replica. The group starts empty on this node.
         case beginsEmpty(NodeID)
     }
 
     package struct Group: Equatable, Sendable {
         package var id: GroupID
-        /// According to the most complete copy, or to the placement table if there is no copy.
+        /// According to the most complete replica, or to the placement table if there is no replica.
         package var members: [NodeID]
-        /// The most complete copy.
+        /// The most complete replica.
         package var copy: SurvivingReplica?
-        /// The nodes with an intact copy, sorted.
+        /// The nodes with an intact replica, sorted.
         package var holders: [NodeID]
         package var outcome: Outcome
     }
@@ -74,7 +74,7 @@ package struct RecoveryPlan: Equatable, Sendable {
     package let groups: [Group]
     package let survivors: [ClusterNode]
     package let lost: [ClusterNode]
-    /// From the most complete copy of the control group.
+    /// From the most complete replica of the control group.
     package let control: ControlState
     /// The term of the appended entries. It is far above any term in which a lost node can have voted.
     package let term: Term
@@ -155,7 +155,7 @@ package struct RecoveryPlan: Equatable, Sendable {
 
     // MARK: The rewrite
 
-    /// The changes on one node's disk: first the `discarded` groups are removed, then all `items` take effect at once.
+    /// The changes on one node's disk: first the `discarded` groups are removed, then all `items` take effect together.
     package struct Rewrite: Sendable {
         package var discarded: [GroupID] = []
         package var items: [StorageRequest.Item] = []

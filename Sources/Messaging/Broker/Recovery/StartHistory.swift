@@ -1,7 +1,7 @@
 import Primitives
 
-/// The last starts of a node, and what each found on its disk. Tells from a peer's memory whether the disk went back in
-/// time.
+/// A node's recent starts, and how much of the log each found on disk. Compared with a peer's watermark, they reveal a
+/// disk rollback.
 ///
 /// Example: start 5 had synced record 900 when a peer last heard of it. Start 6 found 700 records, so the disk was
 /// restored in between. The log may have grown far beyond 900 by the time that this peer is met, which is why the
@@ -11,9 +11,9 @@ package struct StartHistory: Sendable {
     private var starts: [DiskWatermark] = []
     /// Starts up to this number that have no row prove nothing: they are too old, or their loss is dealt with.
     private var settled: UInt64 = 0
-    /// The running process does not rely on the ends of its logs. Not saved.
+    /// The running process already treats its logs as in doubt. Not saved.
     private var isDistrusted = false
-    /// The highest number of a start that a peer has named. Not saved.
+    /// The highest start number that a peer has reported. Not saved.
     private var highestKnown: UInt64 = 0
 
     private static let startsMax = 256
@@ -25,23 +25,23 @@ package struct StartHistory: Sendable {
     /// it cannot be taken for one of them.
     package func number(after last: UInt64) -> UInt64 { max(last, settled) + 1 }
 
-    /// A process begins, and has found the records up to `start.record`.
+    /// Records a start that found the log complete up to `start.record`.
     package mutating func begin(_ start: DiskWatermark) {
         isDistrusted = false
         starts.append(start)
         if starts.count > StartHistory.startsMax { settled = max(settled, starts.removeFirst().start) }
     }
 
-    /// The running process catches up before it votes, so whatever former ones have lost is dealt with. That must be on
-    /// the disk before this history is.
+    /// Stops reporting earlier losses, because the running process will catch up before it votes. The distrusted
+    /// `DirectoryRecord` must be saved before this history, or a crash in between would hide the loss.
     package mutating func distrust() {
         isDistrusted = true
         starts = Array(starts.suffix(1))
         settled = max(settled, highestKnown, starts.last?.start ?? 0)
     }
 
-    /// Takes the last mark of this node that a peer knows. Returns what the disk lacks, or nil if there is nothing to
-    /// do.
+    /// Checks a peer's last watermark of this node. Describes what the disk has lost, or returns nil if no action is
+    /// needed.
     package mutating func compare(_ known: DiskWatermark) -> String? {
         highestKnown = max(highestKnown, known.start)
         if isDistrusted {

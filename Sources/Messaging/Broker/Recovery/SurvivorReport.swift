@@ -2,10 +2,10 @@ import Placement
 import Primitives
 import Raft
 
-/// The copy of one group on a surviving node's disk.
+/// The replica of one group on a surviving node's disk.
 package struct SurvivingReplica: Equatable, Sendable {
     package var group: GroupID
-    /// Part of the log is damaged, or the replica was removed, so the group cannot continue from this copy.
+    /// Part of the log is damaged, or the replica was removed, so the group cannot continue from this replica.
     package var isFaulty: Bool
     /// The membership at the commit index, and after each later change in the log. A leader could need a majority of
     /// any of them.
@@ -34,7 +34,7 @@ package struct SurvivingReplica: Equatable, Sendable {
         self.term = term
     }
 
-    /// The group can continue from this copy.
+    /// The group can continue from this replica.
     var isSound: Bool { !isFaulty && lastIndex > 0 }
 
     /// Raft's order of logs (5.4.1).
@@ -99,8 +99,8 @@ package struct SurvivorReport: Equatable, Sendable {
     package var control: ControlState
     /// Sorted by group.
     package var copies: [SurvivingReplica]
-    /// The directory is a copy, or was restored: it may lack what the node acknowledged last. Then a majority of such
-    /// copies does not prove that a group has everything.
+    /// The directory was cloned or restored: it may lack what the node acknowledged last. Then a majority of such
+    /// replicas does not prove that a group has everything.
     package var isDoubtful = false
 
     package init(cluster: String, node: NodeID, name: String, control: ControlState, copies: [SurvivingReplica]) {
@@ -113,7 +113,7 @@ package struct SurvivorReport: Equatable, Sendable {
 
     private static let magic: [UInt8] = Array("VREC".utf8)
     private static let format: UInt8 = 1
-    /// The same content, of a doubtful directory. Older programs refuse it.
+    /// The same layout, for a directory that is in doubt. Older versions reject it.
     private static let doubtfulFormat: UInt8 = 2
 
     /// The format is a magic number, the format number (one byte), the content, and a CRC32C of everything before it.

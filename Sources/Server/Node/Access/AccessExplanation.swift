@@ -33,7 +33,7 @@ package struct AccessExplanation: Equatable, Sendable {
     /// The setting that decides, or `token` or `room`.
     package let rule: String
     package let reason: String
-    /// Whom the answer is about, and what it leaves out.
+    /// Which client the answer applies to, and what was not checked.
     package private(set) var notes: [String] = []
 
     static func allowed(_ rule: String, _ reason: String) -> Self { Self(isAllowed: true, rule: rule, reason: reason) }

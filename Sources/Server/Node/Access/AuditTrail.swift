@@ -2,8 +2,8 @@ import Admin
 import ClusterConfiguration
 import Logging
 
-/// The audit logs of a node. Each has its own files, so that what clients can cause at will never rotates the record of
-/// commands away. A log that is turned off is nil.
+/// The audit logs of a node. Each has its own files, so that a flood of client events cannot rotate out the log of
+/// admin commands. A log that is turned off is nil.
 struct AuditTrail: Sendable {
     let commands: AuditLog?
     let rooms: AuditLog?

@@ -3,7 +3,7 @@ import Gateway
 import Logging
 import SystemOpenSSL
 
-/// The certificates for clients, which follow the configuration and their files while the node runs.
+/// The certificates presented to clients. Reloaded when the configuration or their files change.
 struct ClientCertificates: Sendable {
     let tls: ClientTLS
     private let changes: FileChanges
@@ -23,7 +23,7 @@ struct ClientCertificates: Sendable {
         }
     }
 
-    /// Reads the files again whenever one of them has changed. If they cannot be used, the last certificates stay.
+    /// Reloads the files whenever one changes. If they are invalid, the previous certificates stay in use.
     func follow(_ live: LiveSettings, _ logger: Logger) async throws {
         try await changes.follow {
             live.current.tls.files

@@ -8,14 +8,14 @@ import Primitives
 import Tokens
 import WebSocket
 
-/// The keys for clients' tokens, which follow the configuration and their file while the node runs.
+/// The signing keys that verify client tokens. Reloaded when the configuration or the key file changes.
 final class ClientTokens: Sendable {
     let keys: TokenKeys
     private let changes: FileChanges
-    /// The keys, if they come from an address. Nil: they have not come yet.
+    /// The signing keys fetched from a URL. Nil until the first successful fetch.
     private let fetched = RankedLock<String?>(.registry, nil)
 
-    /// Returns nil if clients have no tokens.
+    /// Returns nil if token authentication is off.
     init?(_ configuration: ClusterConfiguration, _ live: LiveSettings) throws(NodeError) {
         guard configuration.auth.hasTokens else { return nil }
         let source = configuration.auth.tokenKeys
@@ -33,7 +33,7 @@ final class ClientTokens: Sendable {
         }
     }
 
-    /// Reads the file with the keys again whenever it has changed. If it cannot be used, the last keys stay.
+    /// Reloads the key file whenever it changes. If it is invalid, the previous keys stay in use.
     func follow(_ live: LiveSettings, _ shard: Shard?, _ logger: Logger) async throws {
         if let url = HTTPURL(live.current.auth.tokenKeys), let shard {
             return try await follow(url, live, shard, logger)
@@ -61,9 +61,9 @@ final class ClientTokens: Sendable {
         for reason in rules.skippedKeys { logger.warning("auth.token_keys has a key that is not used: \(reason)") }
     }
 
-    // MARK: Keys at an address
+    // MARK: Signing keys from a URL
 
-    /// How often the address is asked, in seconds, and how soon after a failure or for a key that is missing.
+    /// Seconds between fetches: normally, and after a failure or a token with an unknown key.
     private static let (refresh, retry) = (60, 5)
 
     private func follow(_ url: HTTPURL, _ live: LiveSettings, _ shard: Shard, _ logger: Logger) async throws {
@@ -78,10 +78,10 @@ final class ClientTokens: Sendable {
         }
     }
 
-    /// Usable keys have come from the address.
+    /// Valid signing keys have been fetched.
     var hasFetched: Bool { fetched.withLock { $0 != nil } }
 
-    /// Gets the keys before the first clients come, if they are at an address. Returns after 5 seconds at the latest.
+    /// Fetches the signing keys, if they are at a URL, before clients are accepted. Waits at most 5 seconds.
     func fetchFirst(_ live: LiveSettings, _ shard: Shard?, _ logger: Logger) async throws {
         guard let url = HTTPURL(live.current.auth.tokenKeys), let shard else {
             if let rules = try? live.current.auth.readTokenRules() { ClientTokens.warn(of: rules, logger) }
@@ -130,7 +130,7 @@ extension HTTPClient.Response {
 }
 
 extension ClusterConfiguration.Auth {
-    /// - Parameter text: the keys, if `token_keys` is an address. Nil: they are not there yet.
+    /// - Parameter text: the fetched keys, if `token_keys` is a URL. Nil before the first fetch.
     func readTokenRules(fetched text: String? = nil) throws(NodeError) -> TokenRules {
         var file = text
         do throws(ConfigurationError) {

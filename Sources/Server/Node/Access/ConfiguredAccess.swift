@@ -69,7 +69,7 @@ extension ClusterConfiguration.Namespace {
 }
 
 extension Identity {
-    /// A client whose token says no more than this.
+    /// A client whose token has only these claims.
     init(provenUser user: String, roles: [String] = [], reading room: String? = nil) {
         var claims = TokenClaims()
         if let room { claims.rooms = [RoomName(room)] }

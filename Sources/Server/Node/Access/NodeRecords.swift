@@ -9,8 +9,8 @@ import PeerProtocol
 import Primitives
 import RESPServer
 
-/// The cluster's records on this node: hands them to those who use them, keeps them for the node's next start, and
-/// writes changes.
+/// The cluster's records on this node: distributes them to the components that use them, saves them for the node's next
+/// start, and writes changes.
 ///
 /// A node that starts knows the records from its disk, before it has found the others. Otherwise a user whose password
 /// was changed could log in with the old one for a moment.
@@ -18,7 +18,7 @@ import RESPServer
 /// Confined to shard 0's loop, except for `change`, `revoke` and `revocations`.
 final class NodeRecords: @unchecked Sendable {
     static let file = "records"
-    /// A change that has not taken effect by then is given up.
+    /// How long a change may take before it fails.
     private static let timeout = Interval.seconds(5)
 
     enum Outcome: Sendable {
@@ -33,7 +33,8 @@ final class NodeRecords: @unchecked Sendable {
         /// The revision that the change was made for. Nil: it does not depend on the others.
         var revision: UInt64?
         var deadline: Instant
-        /// The revision for which the control group's leader was asked, until it says that nothing was done.
+        /// The revision at which the change was sent to the control leader. Cleared if the leader replies that it did
+        /// nothing.
         var requested: UInt64?
         var done: @Sendable (Outcome) -> Void
     }
@@ -66,7 +67,8 @@ final class NodeRecords: @unchecked Sendable {
         share(known.changes(since: ClusterRecords()))
     }
 
-    /// Takes the table from the control group. A replica that replays its log after a restart reports old ones first.
+    /// Adopts the records from the control group. A replica that replays its log after a restart reports old ones
+    /// first.
     func adopt(_ records: ClusterRecords) {
         guard records.revision > known.revision else { return }
         let changes = records.changes(since: known)
@@ -74,7 +76,7 @@ final class NodeRecords: @unchecked Sendable {
         save(at: MonotonicClock.now())
         share(changes)
         for (number, row) in pending {
-            // The leader takes one change for each revision. After a change of leaders, it may be another's.
+            // The leader accepts one change per revision. After a failover, the accepted change may be another node's.
             if row.requested != nil, row.rows.allSatisfy({ known[$0.name] == $0.value }) {
                 end(number, .done)
             } else if let revision = row.revision, revision < known.revision {
@@ -85,8 +87,8 @@ final class NodeRecords: @unchecked Sendable {
         }
     }
 
-    /// Saves the table if it has changed. It is written as a whole, so during many changes it is written for a tenth of
-    /// the time at most: the log shares the disk.
+    /// Saves the records if they have changed. They are rewritten in full on the disk that the log uses, so saving is
+    /// throttled to a tenth of the time.
     private func save(at now: Instant) {
         guard known.revision != savedRevision, !isSaving, now >= nextSave else { return }
         isSaving = true
@@ -166,7 +168,7 @@ final class NodeRecords: @unchecked Sendable {
         )
     }
 
-    /// Ends the sessions of a user on all nodes, and refuses the tokens that were issued until now. Called on any
+    /// Closes the sessions of a user on all nodes, and refuses the tokens that were issued until now. Called on any
     /// thread.
     ///
     /// - Parameter period: how long the tokens may be valid. Nil: they are accepted again.
@@ -267,7 +269,7 @@ final class NodeRecords: @unchecked Sendable {
         pending[number]?.requested = known.revision
         runtime.requestControl(.write(change)) { [self] reply in
             switch reply {
-            // `adopt` ends it.
+            // `adopt` completes the change.
             case .accepted: break
             // The leader is busy, or ahead of this node.
             case .outdated, .unavailable: pending[number]?.requested = nil

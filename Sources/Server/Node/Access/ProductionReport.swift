@@ -15,7 +15,7 @@ package struct ProductionReport {
         access = ConfiguredAccess(configuration)
     }
 
-    /// What strangers can do. The check fails if there is anything.
+    /// What unauthorized clients can do. Any finding fails the check.
     package var openings: [Finding] {
         let special = Dictionary(grouping: specialRooms) { configuration.namespace(for: $0.name.utf8).prefix }
         return configuration.listenerOpenings + configuration.namespaces.compactMap(deadLetterLeak)
@@ -24,7 +24,7 @@ package struct ProductionReport {
             }
     }
 
-    /// What keeps clients that are admitted from harming each other.
+    /// Settings that would protect authenticated clients from each other.
     package var recommendations: [Finding] {
         var findings: [Finding] = []
         func add(_ key: String, _ advice: String) { findings.append(Finding(key, advice)) }
@@ -93,8 +93,8 @@ package struct ProductionReport {
         return nil
     }
 
-    /// A room that stands for its namespace. No longer prefix matches, since prefixes have no control characters, and
-    /// the final `#` leaves it without owners wherever a client could do that.
+    /// A representative room of the namespace. It cannot match a longer prefix, since prefixes have no control
+    /// characters, and the final `#` leaves it without owners wherever a client could do that.
     private static func room(in namespace: Namespace) -> String { namespace.prefix + "\u{1f}#" }
 
     /// Rooms that the nodes fill or forward themselves, and that are easily overlooked.

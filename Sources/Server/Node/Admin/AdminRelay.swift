@@ -19,9 +19,9 @@ final class AdminRelay: @unchecked Sendable {
         var done: @Sendable (AdminReply) -> Void
     }
 
-    /// The maximum number of requests in progress, per direction. The admin port accepts no more connections either.
+    /// The maximum number of requests in progress, per direction. It matches the admin port's connection limit.
     private static let most = 64
-    /// The first feature level whose programs know these messages.
+    /// The first feature level that supports these messages.
     private static let featureLevel: UInt16 = FeatureLevel.adminForwarding
     /// How long to wait for the answer. Shorter than the timeout of the client that asks, so that it sees the reason.
     /// Commands that change something may wait for a disk or a majority.
@@ -53,7 +53,7 @@ final class AdminRelay: @unchecked Sendable {
     /// From now on, requests of other nodes are answered. Can be called from any thread.
     func open(_ dispatcher: AdminDispatcher) { loop.execute { self.dispatcher = dispatcher } }
 
-    // MARK: Asking
+    // MARK: Forwarding
 
     /// Returns the answer of the node `name`, or this node's reason why there is none. Can be called from any thread.
     func pass(_ request: AdminRequest, to name: String, within timeout: Interval? = nil) async -> AdminReply {
@@ -101,8 +101,8 @@ final class AdminRelay: @unchecked Sendable {
         var reason: String
     }
 
-    /// Finds the member `name`, if it has a link and its program knows these messages. An older program would close the
-    /// link on a message that it does not know. `level` returns the feature level that a node announces by gossip.
+    /// Finds the member `name`, if it has a link and its version supports these messages. An older version would close
+    /// the link on a message that it does not know. `level` returns the feature level that a node announces by gossip.
     static func find(
         _ name: String,
         in list: MemberList,

@@ -12,9 +12,10 @@ import Rooms
 import Sessions
 
 /// Finds the connections of the whole cluster, for backends and operators. It passes each call to all shards and to all
-/// other nodes, and puts their answers together. There is no registry that could be wrong after a crash.
+/// other nodes, and merges their answers. There is no registry that could be stale after a crash.
 final class ClusterSessions: Sendable {
-    /// How long a subscription may wait for the room's owner before the call is answered. It waits on after that.
+    /// How long a subscription may wait for the room's owner before the call is answered. It then continues in the
+    /// background.
     private static let joinTime = Interval.milliseconds(1500)
     /// How long another node has for its answer.
     private static let timeout = Interval.seconds(3)
@@ -47,7 +48,7 @@ final class ClusterSessions: Sendable {
             let message = "the call has more than \(AdminRequest.bodyLimit) bytes: shorten data, info or whitelist"
             return .failure(ClientError(code: 107, message: message))
         }
-        // Each call takes a place of the relay for each other node, and operators need some too.
+        // Each call uses one relay slot per peer. Leave some slots for operators.
         guard await turns.begin(atOnce: max(1, 32 / max(4, peers.count))) else { return .failure(.tooManyRequests) }
         defer { turns.end() }
         async let own = askHere(call)
@@ -119,7 +120,7 @@ final class ClusterSessions: Sendable {
 
     // MARK: The admin port
 
-    /// Returns this node's part of a call that another node has passed on. Nil if it is no such call.
+    /// Returns this node's part of a call that another node has forwarded. Nil if it is not such a call.
     func answerPeer(_ method: String, _ body: [UInt8]) async -> [UInt8]? {
         guard let method = ServerMethod(rawValue: method),
             let call = try? SessionCall(method, body[...], limits: limits)
@@ -176,7 +177,7 @@ final class ClusterSessions: Sendable {
         return object(all)
     }
 
-    /// Takes the calls of one shard's backends, and brings the answers back to its loop.
+    /// Accepts the calls of one shard's backends, and delivers the answers on its loop.
     private final class Finder: SessionFinder {
         private let sessions: ClusterSessions
         private let loop: any EventLoop
@@ -196,7 +197,7 @@ final class ClusterSessions: Sendable {
     }
 }
 
-/// Lets a few calls run at once, and the others wait in order. A batch may bring a thousand.
+/// Limits how many calls run concurrently, and queues the rest in order. One batch may contain a thousand.
 private final class Turns: Sendable {
     private struct State {
         var running = 0

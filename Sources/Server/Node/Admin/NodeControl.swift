@@ -22,7 +22,8 @@ struct NodeControl: Sendable {
         }
     }
 
-    /// A new cluster is ready before it has a control leader and has agreed on its settings, which takes a few changes.
+    /// Retries, because a new cluster is ready before it has elected a control leader and agreed on its settings, which
+    /// takes a few changes.
     private func askPatiently(_ request: ControlRequest) async -> ControlReply {
         let began = MonotonicClock.now()
         let isNew = began - report.node.setup.started < .seconds(10)

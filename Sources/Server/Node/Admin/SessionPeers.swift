@@ -4,11 +4,11 @@ import ClientProtocol
 import PeerProtocol
 import Primitives
 
-/// The way to the other nodes, for calls about connections.
+/// The transport that carries session calls to the other nodes.
 protocol SessionPeers: Sendable {
     /// How many other nodes a call occupies.
     var count: Int { get }
-    /// Returns why calls cannot be passed on, or nil.
+    /// Returns why calls cannot be forwarded, or nil.
     func refusal() -> ClientError?
     /// Returns the reports of all other nodes. One that does not answer in time has a report that says so.
     func ask(_ call: SessionCall, within timeout: Interval) async -> [SessionReport]
@@ -23,7 +23,7 @@ extension SessionReport {
 
 /// Asks the members of a cluster over the mesh.
 struct MeshSessionPeers: SessionPeers {
-    /// The first feature level whose programs know these requests.
+    /// The first feature level that supports these requests.
     private static let featureLevel: UInt16 = FeatureLevel.sessionCalls
 
     let node: String

@@ -3,12 +3,12 @@ import Glibc
 import LogFormat
 import LogStorage
 
-/// An operator's word that a copy of a data directory has everything that its node ever wrote, and that the original
-/// will not run again. The node then votes at once, and its rooms keep their epochs.
+/// An operator's assurance that a cloned data directory has everything that its node ever wrote, and that the original
+/// will not run again. The node then votes immediately, and its rooms keep their epochs.
 ///
-/// The declaration is a file that names its own birth, so it is void in any further copy of the directory.
+/// The declaration is a file that contains its own inode and birth time, so it is invalid in any further clone.
 package struct DeclaredMove: Sendable {
-    /// Why the directory cannot be taken for the original.
+    /// Why the directory cannot be accepted as the original.
     package struct Refusal: Error, CustomStringConvertible { package let description: String }
 
     private let directory: String
@@ -21,9 +21,9 @@ package struct DeclaredMove: Sendable {
         return (try? PosixDisk().contents(of: path, limit: 64)) == DeclaredMove.content(birth)
     }
 
-    /// Declares the move, before the node starts or while it waits. Returns false if the directory is not a copy.
+    /// Declares the move, before the node starts or while it waits. Returns false if the directory is not a clone.
     ///
-    /// - Parameter afterCrash: accept a copy of a node that had not shut down cleanly.
+    /// - Parameter afterCrash: accept a clone of a node that had not shut down cleanly.
     package func declare(afterCrash: Bool) throws -> Bool {
         guard access(directory + "/meta", F_OK) == 0 || errno != ENOENT else {
             throw Refusal(description: "\(directory) is not a data directory: run this on the node's machine")
@@ -67,7 +67,7 @@ package struct DeclaredMove: Sendable {
         let disk = PosixDisk()
         let file = try disk.open(path, creating: true)
         defer { disk.close(file) }
-        // The operator may be another user than the node.
+        // The operator and the node may run as different users.
         chmod(path, 0o644)
         try disk.writeAll(file, DeclaredMove.content(try FileBirth(path) ?? FileBirth()), at: 0)
         try disk.synchronize(file)

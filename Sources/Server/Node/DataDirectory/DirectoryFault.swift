@@ -1,13 +1,13 @@
 import Broker
 import Glibc
 
-/// What has happened to the data directory of a running node, and what cures it.
+/// What has happened to the data directory of a running node, and how to fix it.
 enum DirectoryFault: Equatable, Sendable {
     case missing
     case replaced
     case overwritten
     case readOnly
-    /// The file system answers with an error, which may pass.
+    /// The file system returned an error, which may be transient.
     case unreadable(FileBirth.Failure)
 
     /// Returns nil if the directory is still the one whose `LOCK` file was `lock`.
@@ -22,7 +22,7 @@ enum DirectoryFault: Equatable, Sendable {
         return access(directory, W_OK) != 0 && errno == EROFS ? .readOnly : nil
     }
 
-    /// Follows "the data directory".
+    /// Completes a sentence that starts with "the data directory".
     var cause: String {
         switch self {
         case .missing: "was deleted or unmounted"

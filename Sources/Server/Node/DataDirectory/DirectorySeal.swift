@@ -2,16 +2,16 @@ import Broker
 import Glibc
 import Primitives
 
-/// Shows that the files of a data directory were written over, as `cp -a image/. data/` and `rsync` do it. They leave
-/// `LOCK` the file that it was.
+/// Detects that the files of a data directory were overwritten in place, as by `cp -a image/. data/` or `rsync`. These
+/// keep the inode and birth time of `LOCK`, so that file reveals nothing.
 ///
-/// The seal is a file without data whose modification time is derived from its own birth, and the node makes a new one
-/// whenever its log has grown. An older seal that is copied back brings its time along, into a file of another birth;
-/// and a copy without times gets the present one. The change time of a log file would show that too, but also each
+/// The seal is a file without data whose mtime is derived from its own birth time. The node creates a new one whenever
+/// its log has grown. Copying an older seal over it sets an mtime that no longer matches: the old seal's if timestamps
+/// are preserved, and the current time otherwise. A log file's ctime would reveal the same, but also changes with
 /// `chown -R`, which container platforms run at every start.
 ///
-/// `touch` also gives the seal the present time. Its length, which is derived from its birth as well, tells that from a
-/// copy without times.
+/// A harmless `touch` also sets the current time. The seal's length, also derived from its birth time, distinguishes
+/// that from a copy that does not preserve timestamps.
 struct DirectorySeal: Sendable {
     private let path: String
 
@@ -28,7 +28,7 @@ struct DirectorySeal: Sendable {
     }
 
     /// Replaces the seal unless it is broken, which has to stay visible. Needs no sync: after a power failure, the old
-    /// one is as good as the new one. A seal that is missing stays so, because its directory may be on its way out.
+    /// one is as good as the new one. A missing seal is not recreated, because someone may be deleting the directory.
     func renew() { if access(path, F_OK) == 0 { replace() } }
 
     private func replace() {
@@ -38,7 +38,7 @@ struct DirectorySeal: Sendable {
         unlink(fresh)
     }
 
-    /// What the directory holds now is what counts.
+    /// Creates a new seal even if the old one is broken or missing.
     func reset() {
         unlink(path)
         replace()

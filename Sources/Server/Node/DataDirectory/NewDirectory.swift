@@ -10,7 +10,7 @@ struct NewDirectory {
     let path: String
     private let disk = PosixDisk()
 
-    /// Where files can wait until the log takes them.
+    /// Holds files until they are moved into the log.
     var staging: String { "\(path)/\(NewDirectory.folder)" }
 
     /// Throws if the directory is not empty. It must exist.

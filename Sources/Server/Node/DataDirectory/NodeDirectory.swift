@@ -8,13 +8,13 @@ import Synchronization
 
 /// Keeps the record of the node's data directory up to date. May be used from any thread.
 final class NodeDirectory: Sendable {
-    /// Absolute, because nobody knows the working directory of a service.
+    /// Absolute, because it appears in messages and a service's working directory is not obvious.
     let path: String
     private let state: RankedLock<DirectoryRecord>
     private let settled = RankedLock(.registry, Set<Int>())
     private let writer: LogWriter
     private let logger: Logger
-    /// The directory is a copy whose stored record still says how the original stopped.
+    /// The directory is a clone whose stored record still says how the original stopped.
     private let isUndecided: Atomic<Bool>
 
     init(_ verdict: DirectoryVerdict, path: String, _ writer: LogWriter, _ logger: Logger) {
@@ -27,17 +27,17 @@ final class NodeDirectory: Sendable {
 
     var record: DirectoryRecord { state.withLock { $0 } }
 
-    /// An operator has declared the copy a move, and nothing is known against that.
+    /// An operator has declared the clone a move, and nothing is known against that.
     var isMoved: Bool { record.isMoved(declared: DeclaredMove(path).isPresent) }
 
-    /// Nil unless the file system hides whether the directory is a copy.
+    /// Nil unless the file system hides whether the directory is a clone.
     var warning: String? {
         guard record.lock.time == 0 else { return nil }
         return "the file system of \(path) reports no birth times, so the node cannot tell a copy from the original: "
             + "after restoring the directory, create the file \(DirectoryFacts.restoredFile) in it"
     }
 
-    /// The node takes part. If the directory is a copy, it is the original from now on.
+    /// The node takes part. If the directory is a clone, it is the original from now on.
     func adopt() async throws {
         let probe = DirectoryProbe(path)
         probe.clearEvidence()
@@ -53,9 +53,9 @@ final class NodeDirectory: Sendable {
         }
     }
 
-    /// The cluster that the directory belongs to. Returns whether that is news.
+    /// Records which cluster the directory belongs to. Returns whether that changed.
     ///
-    /// - Parameter founded: when, or 0 if the cluster is not new.
+    /// - Parameter founded: the founding time, or 0 if the cluster is not new.
     func learn(_ cluster: ClusterID, founded: Timestamp) -> Bool {
         guard record.cluster != cluster else { return false }
         change {
@@ -65,7 +65,7 @@ final class NodeDirectory: Sendable {
         return true
     }
 
-    /// The saved list of members is that of this version of the control group's state.
+    /// Records which version of the control state the saved member list reflects.
     func noteMembers(version: UInt64) { change { $0.membersVersion = version } }
 
     /// All logs of a shard have caught up with their leaders. Returns whether it was the last shard.
@@ -79,7 +79,7 @@ final class NodeDirectory: Sendable {
     /// All logs have caught up with their leaders.
     func endDoubt() { change { $0.endDoubt() } }
 
-    /// The disk went back in time. Neither this start nor the next may trust the ends of the logs.
+    /// Records a disk rollback, so that neither this run nor the next assumes that its logs are complete.
     func distrust(then done: @escaping LogWriter.Completion<Void>) {
         let record = state.withLock { record in
             record.distrust()
@@ -101,7 +101,7 @@ final class NodeDirectory: Sendable {
         }
     }
 
-    /// Notes that the node stops in order. The log is synced afterwards.
+    /// Records a clean shutdown. The log is synced afterwards.
     func leaveClean() async {
         if isUndecided.load(ordering: .relaxed) { return }
         let record = state.withLock { record in

@@ -123,13 +123,13 @@ package enum NodeError: Error, CustomStringConvertible {
     case left(String)
     /// Other nodes do not let this one take part.
     case refused(String, directory: String)
-    /// The file names a cluster, and the directory is empty.
+    /// The configuration names a cluster, and the directory is empty.
     case emptyDirectory(String, cluster: String)
-    /// The directory belongs to another cluster than the one that the file names.
+    /// The directory belongs to another cluster than the one that the configuration names.
     case otherCluster(String, cluster: String, wanted: String)
-    /// The node is to join a cluster, and the directory has data of a cluster of this node alone.
+    /// The node was started with `--join`, but the directory holds the data of its own single-node cluster.
     case ownCluster(String)
-    /// The node is to run alone, and the directory belongs to a cluster with these other members.
+    /// The node is in standalone mode, but the directory belongs to a cluster with these other members.
     case notAlone(String, others: [String])
     /// The data directory has part of a backup.
     case unfinishedRestore(String)
@@ -137,7 +137,7 @@ package enum NodeError: Error, CustomStringConvertible {
     case shortLog(group: GroupID, entry: LogIndex)
     case listen(what: String, host: String, port: Int, reason: String)
     case withoutRedis
-    /// The node is to run in Redis mode, and a cluster has taken over the rooms.
+    /// The node is configured for Redis mode, but a cluster has taken over the rooms.
     case takenOver(evidence: String, key: String)
     /// TLS cannot use a file of the `[mesh]` section.
     case meshTLS(key: String, path: String, reason: String)
@@ -145,7 +145,7 @@ package enum NodeError: Error, CustomStringConvertible {
     case meshTLSMode
     /// The audit log cannot be written.
     case audit(String)
-    /// The keys for clients' tokens cannot be used.
+    /// The signing keys for client tokens are unusable.
     case tokens(String)
     /// The certificates for clients cannot be used.
     case certificates(String)

@@ -18,7 +18,7 @@ struct NodeStorage: Sendable {
     /// The members of the cluster as the node last knew them. Nil if it has never belonged to one.
     let members: MemberList?
     let addresses: MemberAddresses
-    /// This start is the first one away from the cluster that wrote the directory.
+    /// This is the first start since the directory was taken away from the cluster that wrote it.
     private let isElsewhere: Bool
     /// Nil if the node has not formed a cluster.
     let formation: Formation?
@@ -107,7 +107,7 @@ struct NodeStorage: Sendable {
                     isCopy: verdict.isClone
                 )
             } ?? false
-        // On a copy, the file outranks what the directory remembers.
+        // On a clone, configured addresses take precedence over stored ones.
         for node in members?.nodes ?? []
         where isElsewhere || (verdict.isClone && listed.contains { $0.id == node.name }) {
             members?.gossip[node.id] = nil
@@ -153,7 +153,7 @@ struct NodeStorage: Sendable {
             if !others.isEmpty { throw .notAlone(path, others: others) }
             return
         }
-        // A node that has joined may keep its command line when the others are gone.
+        // A node that once joined may still be started with `--join` after all other members have left.
         if !setup.join.isEmpty, others.isEmpty, formation?.members.count == 1 { throw .ownCluster(path) }
     }
 
@@ -191,7 +191,8 @@ struct NodeStorage: Sendable {
         try await write(MemberList.file, members.encoded)
     }
 
-    /// The node takes part, here and on this directory.
+    /// Saves the node's new location, if any, and makes this directory the original. Called when the node enters its
+    /// cluster.
     func adopt() async throws {
         if isElsewhere { try await write(MemberAddresses.file, [1]) }
         if isElsewhere || verdict.isClone, let members { try await write(MemberList.file, members.encoded) }
@@ -204,7 +205,7 @@ struct NodeStorage: Sendable {
         }
     }
 
-    /// The disk may have gone back in time, and there are no brokers yet. They will begin in doubt.
+    /// Records a possible disk rollback before the brokers exist, so that they start in doubt.
     func distrust() async throws {
         try await withCheckedThrowingContinuation { (continuation: CheckedContinuation<Void, any Error>) in
             directory.distrust { continuation.resume(with: $0) }

@@ -6,26 +6,26 @@ import LogStorage
 import Logging
 import Primitives
 
-/// What lets a node notice that its disk went back in time, and lets it tell others that theirs did: its own starts,
-/// the marks of its peers, and the seal of its directory. May be used from any thread.
+/// Maintains the state that detects disk rollbacks here and on peers: this node's start history, its peers' watermarks,
+/// and its directory's seal. May be used from any thread.
 final class NodeWatermarks: Sendable {
     private struct State {
         var history: StartHistory
         var peers: PeerWatermarks
         /// The last record that was written when the seal was made.
         var sealed: UInt64 = 0
-        /// Requests that the log's keeper has not finished. No more are made meanwhile.
+        /// Jobs in flight on the log's maintenance thread. No more are submitted until they finish.
         var pending = 0
     }
 
-    /// What a start reads from its directory, and has noted there.
+    /// Loads the stored state at startup, and records the new start.
     struct Start {
         /// The upper half is the number of the start, and the lower half is random.
         let incarnation: UInt64
         fileprivate let history: StartHistory
         fileprivate let peers: PeerWatermarks
 
-        /// - Parameter isDistrusted: the directory's record says that all logs may lack their ends.
+        /// - Parameter isDistrusted: the directory's record says that all logs may lack their last entries.
         init(in store: LogStore<PosixDisk>, _ recovery: Recovery, isDistrusted: Bool, random: UInt64) throws {
             var history = try NodeWatermarks.history(in: store)
             incarnation = try Incarnation.next(in: store, history) << 32 | random >> 32
@@ -70,7 +70,7 @@ final class NodeWatermarks: Sendable {
         }
     }
 
-    /// Begins without marks of peers. After `vencejo recover`, what the survivors have now is what counts.
+    /// Clears the peers' watermarks. After `vencejo recover`, the survivors' current state is authoritative.
     static func forgetPeers(in store: LogStore<PosixDisk>) throws { try store.writeNote(peersFile, [], creating: true) }
 
     // MARK: This node
@@ -106,10 +106,10 @@ final class NodeWatermarks: Sendable {
 
     // MARK: Disk
 
-    /// Renews the seal if the log has grown, and saves the peers' marks if that is due. Failures are not reported: a
-    /// disk that is full or broken is noticed by the log.
+    /// Renews the seal if the log has grown, and saves the peers' watermarks if that is due. Failures are not reported:
+    /// a disk that is full or broken is noticed by the log.
     ///
-    /// - Parameter now: nil if the node stops.
+    /// - Parameter now: nil at shutdown.
     func save(at now: Instant?) {
         let written = writer.progress.written
         let (hasGrown, marks) = state.withLock { state -> (Bool, [UInt8]?) in
@@ -124,7 +124,8 @@ final class NodeWatermarks: Sendable {
         if let marks { writer.writeNote(NodeWatermarks.peersFile, marks, completion: done) }
     }
 
-    /// From now on, the marks are saved and told to the peers. Called on shard 0's loop, once the node takes part.
+    /// Starts sending and saving watermarks periodically. Called on shard 0's loop, once the node has entered its
+    /// cluster.
     func begin(on shard: Shard, _ mesh: NodeMesh?) {
         var due = Instant.zero
         shard.atEveryTick { [self] now, _ in

@@ -7,13 +7,13 @@ import Primitives
 /// nodes ran in standalone mode for a moment, before they were started as a cluster. Each of them founded a cluster of
 /// its own then, and they would never find each other.
 extension NodeStorage {
-    /// The small file that says that the directory is to be erased.
+    /// The marker file of a directory that is being erased.
     static let unused = "unused"
-    /// A log with more entries was used.
+    /// A log with more entries counts as used.
     private static let entriesMax: LogIndex = 2000
 
     /// Returns whether the directory belongs to a cluster of this node alone that never held anything, although the
-    /// file has other nodes, too.
+    /// configuration has other nodes, too.
     static func isUnused(_ setup: NodeSetup, _ store: LogStore<PosixDisk>, _ recovery: Recovery) throws -> Bool {
         if try store.readMeta(unused) != nil { return true }
         let configuration = setup.configuration

@@ -25,7 +25,7 @@ final class ClusterQuotas: ClusterQuota {
         deinit { if !keys.isEmpty { quotas.ledger.withLock { $0.disconnect(keys) } } }
     }
 
-    /// The first feature level whose programs know `QuotaUsage`.
+    /// The first feature level that supports `QuotaUsage`.
     private static let featureLevel: UInt16 = FeatureLevel.quotas
     private static let listedUsers = 20
 

@@ -3,7 +3,7 @@ import Gateway
 import Primitives
 
 extension ConnectionCounts {
-    /// Returns nil if the configuration limits nobody.
+    /// Returns nil if no such limit is configured.
     convenience init?(_ configuration: ClusterConfiguration) {
         let limits = configuration.limits
         guard limits.connectionsPerAddress > 0 || limits.connectionsPerUser > 0 || !configuration.roles.isEmpty else {
@@ -19,7 +19,7 @@ extension ConnectionCounts {
 }
 
 extension UserRates {
-    /// Returns nil if the configuration limits nobody.
+    /// Returns nil if no such limit is configured.
     convenience init?(_ configuration: ClusterConfiguration) {
         let perSecond = configuration.limits.publishesPerUser
         guard perSecond > 0 || configuration.roles.contains(where: { $0.publishesPerUser > 0 }) else { return nil }
@@ -28,7 +28,7 @@ extension UserRates {
 }
 
 extension AddressRates {
-    /// Returns nil if the configuration limits nobody.
+    /// Returns nil if no such limit is configured.
     convenience init?(_ configuration: ClusterConfiguration) {
         let (upgrades, publishes) = (configuration.limits.upgradesPerAddress, configuration.limits.publishesPerAddress)
         guard upgrades > 0 || publishes > 0 || configuration.roles.contains(where: { $0.publishesPerAddress > 0 })

@@ -16,9 +16,9 @@ final class DiskWatch: Sendable {
         var nextLook = Instant.zero
         var condition = DiskCondition.well
         var nextSlowWarning = Instant.zero
-        /// How many looks in a row have found the directory unreadable.
+        /// Consecutive checks that found the directory unreadable.
         var failedLooks = 0
-        /// Since when the data directory is not there any more, and why.
+        /// When the data directory was lost, and how.
         var gone: (since: Instant, fault: DirectoryFault)?
     }
 
@@ -27,10 +27,10 @@ final class DiskWatch: Sendable {
     private let lock: FileBirth
     /// How long other nodes have to take over the leaderships when the directory is gone.
     private static let farewell = Interval.milliseconds(1500)
-    /// An error of the file system counts when it has lasted for this many looks, which are a second apart.
+    /// A file system error counts as a fault after this many consecutive checks, one second apart.
     private static let failedLooksMax = 5
     private let state: RankedLock<State>
-    /// Asked for each write.
+    /// Atomic, because every write reads it.
     private let hasGone = Atomic(false)
     private let events: EventLog
     private let logger: Logger
@@ -52,7 +52,7 @@ final class DiskWatch: Sendable {
         }
         if isDue { lookForDirectory(now) }
         if let gone = state.withLock({ $0.gone }) {
-            // No entry that is written here can be found again, so none is acknowledged (`isGone`).
+            // Entries written here would be lost, so none is acknowledged (`isGone`).
             if now - gone.since >= DiskWatch.farewell { end(gone.fault) }
             return .full
         }

@@ -34,7 +34,7 @@ final class LinkGauges: Sendable {
             areCounted = areCounted || item.countedBytes > 0
         }
         guard areCounted else { return }
-        // In this order, so that no shard sees too little in between.
+        // Measure first, so that no shard briefly sees too low a count.
         measure(mesh)
         gauges.withLock { gauges in
             for item in messages where item.countedBytes > 0 { gauges[item.to]?.count.add(-item.countedBytes) }

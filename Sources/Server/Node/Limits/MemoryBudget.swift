@@ -9,7 +9,7 @@ struct MemoryBudget {
     let tailBytes: Int
     /// The entries of one write-ahead file, which stay in memory until they are in segments.
     let walFileBytes: Int
-    /// The full write-ahead files that may wait for that.
+    /// How many full write-ahead files may wait to be moved to segments.
     let sealedFiles: Int
     /// One group's entries on their way to a follower, which keeps them until its disk has them.
     let inflightBytes: Int

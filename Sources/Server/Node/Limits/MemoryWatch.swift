@@ -3,8 +3,8 @@ import Locks
 import Logging
 import Primitives
 
-/// Notices when the node's memory is almost full. Its copies of keys grow with every write, wherever their owner is, so
-/// all nodes then refuse commands that need memory.
+/// Notices when the node's memory is almost full. Its replicas of Redis keys grow with every write, wherever their
+/// owner is, so all nodes then refuse commands that need memory.
 final class MemoryWatch: Sendable {
     private struct State {
         var nextLook = Instant.zero
@@ -22,7 +22,7 @@ final class MemoryWatch: Sendable {
         self.logger = logger
     }
 
-    /// Looks at most once a second, or more often if little is left.
+    /// Checks at most once a second, or more often when memory is low.
     func isShort(at now: Instant, shard: Int, largestKeyspace: Int) -> Bool {
         let isDue = state.withLock { state -> Bool in
             state.keyspaces[shard] = UInt64(largestKeyspace)

@@ -12,7 +12,8 @@ struct QuotaLedger: Sendable {
     static let peerTimeout = Interval.seconds(2)
     private static let heartbeatInterval = Interval.milliseconds(250)
     private static let reportBytes = 48 << 10
-    /// A peer that is this many changes behind, besides the present counts, gets only those counts.
+    /// If a peer's backlog of changes exceeds the number of current counts by this much, it gets only the current
+    /// counts.
     private static let backlogLimit = 65_536
 
     private struct Peer {
@@ -21,7 +22,8 @@ struct QuotaLedger: Sendable {
         var lastHeard: Instant?
         var nextHeartbeat = Instant.zero
         var startsOver = false
-        /// The keys that have changed since the peer was told, oldest first, and what was spent of those of rates.
+        /// The quota keys that changed since the last report to the peer, oldest first, and the amounts spent against
+        /// rate limits.
         var changed: [QuotaKey] = []
         var spent: [QuotaKey: UInt64] = [:]
 
@@ -81,7 +83,7 @@ struct QuotaLedger: Sendable {
         peers.values.filter { $0.lastHeard != nil }.reduce(into: own) { $0.merge($1.connections, uniquingKeysWith: +) }
     }
 
-    /// Counts a connection for all keys. Or counts nothing, and returns the key that is at its limit.
+    /// Counts a connection against all the quotas. If one is exhausted, counts nothing and returns its key.
     mutating func connect(_ limits: [(key: QuotaKey, limit: Int)]) -> QuotaKey? {
         if let full = limits.first(where: { connections(of: $0.key) >= $0.limit }) { return full.key }
         for (key, _) in limits {
@@ -101,7 +103,7 @@ struct QuotaLedger: Sendable {
 
     // MARK: Rates
 
-    /// Takes a token for all keys. Or takes none, and returns the key that has none left.
+    /// Takes a token from every bucket. If one is empty, takes nothing and returns its key.
     mutating func publish(_ rates: [(key: QuotaKey, rate: RateLimit)], at now: Instant) -> QuotaKey? {
         if let empty = rates.first(where: { !buckets.hasToken($0.rate, for: $0.key, at: now) }) { return empty.key }
         for (key, rate) in rates {

@@ -11,7 +11,7 @@ enum SpareMemory {
     private static let busyRounds = 3
     private static let least = 16 << 20
 
-    /// Gives it back to the kernel, until the task is cancelled.
+    /// Periodically returns spare memory to the kernel, until the task is cancelled.
     ///
     /// - Parameter log: nil in Redis mode.
     static func release(_ log: LogWriter?) async throws {
@@ -28,7 +28,7 @@ enum SpareMemory {
             let now = worked()
             defer { before = now }
             if round == 0 {
-                // By now the node has met the others and has its first owners.
+                // Startup is over by now: the node has found its peers and its partitions have owners.
                 vencejo_release_start()
             } else if let bytes = threshold(
                 in: round,
@@ -46,11 +46,11 @@ enum SpareMemory {
         return figures.userSeconds + figures.systemSeconds
     }
 
-    /// Returns how much must be spare for a release in this round, or nil if there is none.
+    /// Returns how much must be spare for a release in this round, or nil if this round releases nothing.
     ///
-    /// Allocations wait meanwhile. With less than a tenth of a processor in use, nobody notices. A node that is never
-    /// that quiet does it for much memory only, and less often: after a FLUSHALL, for example. Deleting streams takes
-    /// too little work for `Lull` to notice, so the threshold of a small node is small too.
+    /// A release blocks allocations, which goes unnoticed below 10 % of one CPU. A node that is never that idle
+    /// releases less often, and only large amounts, such as after FLUSHALL. Deleting streams takes too little CPU for
+    /// `Lull` to notice, so a small node also has a small threshold.
     ///
     /// - Parameter worked: the seconds of processor time since the last round.
     static func threshold(in round: Int, worked: Double, residentBytes: Int) -> Int? {
@@ -59,10 +59,10 @@ enum SpareMemory {
     }
 }
 
-/// Notices when a burst of work has ended, such as a load or the deletion of many keys. The log keeps the entries of
-/// its newest file in memory, which may take as much as the keys that they have made.
+/// Notices when a burst of work has ended, such as a bulk load or the deletion of many keys. The log keeps the entries
+/// of its newest file in memory, which may take as much as the keys that they created.
 struct Lull {
-    /// The time between two looks.
+    /// The time between two samples.
     static let seconds = 2
 
     private var logBytes: UInt64 = 0
@@ -71,8 +71,8 @@ struct Lull {
     private var releasesLeft = 0
 
     /// - Parameters:
-    ///   - worked: the seconds of processor time since the last look.
-    ///   - written: all bytes that the log has been given.
+    ///   - worked: the seconds of processor time since the last sample.
+    ///   - written: the total bytes appended to the log.
     mutating func look(worked: Double, logBytes written: UInt64) -> (sealsLog: Bool, releases: Bool) {
         defer { logBytes = written }
         let isQuiet = worked < Double(Lull.seconds) / 10

@@ -16,19 +16,19 @@ final class Bootstrap: @unchecked Sendable {
     /// Nil while the node does not belong to a cluster.
     private var members: MemberList?
     private var linked: [(NodeID, String)] = []
-    /// What the nodes said about themselves when they were accepted last.
+    /// Each peer's introduction from its latest handshake.
     private var introductions: [NodeID: Introduction] = [:]
     /// Nil until there are brokers.
     private var router: MeshRouter?
     /// What this node says about itself.
     private var own: Introduction
-    /// Its name.
+    /// This node's name.
     private let name: String
     /// The search has ended, and the brokers are made from what it has found.
     private var hasEntered = false
-    /// Why the process is about to end.
+    /// Why the process is about to exit.
     private var farewell: String?
-    /// What peers only say once on each link, until there are brokers to hear it.
+    /// Messages that peers send only once per link, buffered until the brokers exist.
     private var kept: [(node: NodeID, message: PeerMessage)] = []
     private var waitingReason: String?
     /// For answers to operators while there are no brokers.
@@ -57,10 +57,10 @@ final class Bootstrap: @unchecked Sendable {
         return members.refusal(name: hello.name, node: hello.node)
     }
 
-    /// Returns what a node that the cluster has given up is told, or nil for any other.
+    /// Returns the refusal for a node that was removed by force, or nil for any other node.
     func dismissal(_ hello: Hello) -> String? { members?.dismissal(name: hello.name, node: hello.node) }
 
-    /// What operators are told before the node takes part.
+    /// The reason given to operators until the node has entered its cluster.
     var excuse: String { waitingReason ?? "\(name) is starting" }
 
     /// From now on, operators' requests that other nodes forward are answered with `reason`.
@@ -107,7 +107,7 @@ final class Bootstrap: @unchecked Sendable {
         }
     }
 
-    /// Returns what the node does next, and the search that says so.
+    /// Advances the search, and returns the node's next step along with the search's state.
     func step(isMoved: Bool) -> (ClusterSearch.Step, ClusterSearch) {
         if isMoved { search.declareMove(at: MonotonicClock.now()) }
         let step = search.step(at: MonotonicClock.now())
@@ -141,8 +141,8 @@ extension Bootstrap: MeshWitness {
         return farewell
     }
 
-    /// The brokers have begun as if the logs were complete. Nothing that they say reaches the peer that knows better,
-    /// and the next start is in doubt.
+    /// Exits, because the brokers started on the assumption that their logs were complete. Until then, the peer that
+    /// reported the loss is refused, so none of their messages reach it. The next run starts in doubt.
     private func endInDoubt(_ reason: String) {
         guard farewell == nil else { return }
         farewell = reason

@@ -11,7 +11,7 @@ import SWIM
 /// The members of the cluster, as the control group last reported them, and the nodes that gossip sees. Passes changes
 /// to the mesh, and saves them for the node's next start.
 ///
-/// The properties under "Questions" can be read from any thread. Everything else is confined to shard 0's loop.
+/// The properties under "Queries" can be read from any thread. Everything else is confined to shard 0's loop.
 final class ClusterMembers: @unchecked Sendable {
     private struct Known {
         var list: MemberList
@@ -34,7 +34,7 @@ final class ClusterMembers: @unchecked Sendable {
     /// Called once, when this node no longer belongs to the cluster.
     private let onLeft: @Sendable () -> Void
 
-    /// Nodes that were given up, and that gossip sees again.
+    /// Nodes that were removed by force, and that gossip sees again.
     private var returned: [MeshPeer] = []
     /// The peers that the mesh was last given.
     private var peers: [MeshPeer] = []
@@ -61,11 +61,11 @@ final class ClusterMembers: @unchecked Sendable {
         self.onLeft = onLeft
     }
 
-    // MARK: Questions
+    // MARK: Queries
 
     var list: MemberList { known.withLock { $0.list } }
     var seen: [Member] { known.withLock { $0.seen } }
-    /// The names of the nodes that should be in this cluster, and run as another one.
+    /// The names of nodes that should be in this cluster but run as a separate one (split brain).
     var strangers: [String] { known.withLock { $0.strangers.names } }
 
     /// True if this node is a member of the cluster.
@@ -82,14 +82,15 @@ final class ClusterMembers: @unchecked Sendable {
     func adopt(_ said: MemberList, version: UInt64) {
         let nodes = said.nodes
         let before = self.list
-        // After a start, the log is applied again, and may end before the last change of members. With that list, this
-        // node would refuse a new member, which may be the leader that it needs to learn of the change.
+        // Ignore outdated lists. After a restart, log replay may stop short of the last membership change. With the
+        // older list, this node would refuse a new member, which may be the very leader that it needs in order to catch
+        // up.
         let isChange = Set(nodes.map(\.id)) != Set(before.nodes.map(\.id))
         if isChange, version < directory.record.membersVersion { return }
         var list = said
         list.gossip = before.gossip
         // A replica that replays its log or lags behind reports old lists. The feature level never falls, and a node
-        // that was given up stays so.
+        // that was removed by force stays so.
         list.featureLevel = max(list.featureLevel, before.featureLevel)
         list.former = (before.former.filter { old in !list.former.contains { $0.id == old.id } } + list.former)
             .suffix(ControlState.formerNodesMax)
@@ -180,8 +181,8 @@ final class ClusterMembers: @unchecked Sendable {
     }
 
     private func setPeers(_ list: MemberList) {
-        // Nodes that were given up are dialled too, so that they learn that they are refused. They may be waiting for
-        // this node to dial.
+        // Nodes that were removed by force are dialled too, so that they learn that they are refused. They may be
+        // waiting for this node to dial.
         let peers = addresses.meshPeers(list, seen: seen) + returned
         guard peers != self.peers else { return }
         self.peers = peers

@@ -13,7 +13,7 @@ struct KnownCluster: Sendable {
     /// The first voters of the control group.
     let voters: [NodeID]
     let isJoining: Bool
-    /// What the node has found out about a directory that was copied or restored, for its operators.
+    /// A notice for operators if the directory was cloned or restored.
     let restoreNotice: String?
 
     /// Returns the cluster that the node remembers, or founds a new one. Waits for the nodes that have to be met first
@@ -71,8 +71,8 @@ struct KnownCluster: Sendable {
         ". Its log has holes, so it needs a node with a whole one. If an image was copied over newer files, stop the "
         + "node, empty the directory and restore it again"
 
-    /// The nodes that formed the cluster. A node that is no longer in the file is described by what was last known
-    /// about it.
+    /// The nodes that formed the cluster. A node that is no longer in the configuration is described by what was last
+    /// known about it.
     private static func founders(
         _ formation: Formation,
         _ list: MemberList?,
@@ -87,7 +87,7 @@ struct KnownCluster: Sendable {
 }
 
 extension ClusterSearch {
-    /// The search of a node that starts with this directory and this file.
+    /// The search for a node with this data directory and configuration.
     init(_ setup: NodeSetup, _ storage: NodeStorage, now: Instant) {
         let own = storage.identity.node
         let listed = setup.configuration.members(asSeenBy: setup.own).map(\.id)

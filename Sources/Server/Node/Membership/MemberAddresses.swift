@@ -4,11 +4,11 @@ import ClusterConfiguration
 import Primitives
 import SWIM
 
-/// Where a node looks for the other members. A copy of a cluster, such as a staging system, has the identities of the
-/// original and remembers its addresses. It must never use them, or the two clusters would take each other's nodes for
-/// their own.
+/// Where a node looks for the other members. A cloned cluster, such as a staging system, has the identities of the
+/// original and remembers its addresses. It must never use them, or the two clusters would mistake each other's nodes
+/// for their own.
 struct MemberAddresses: Sendable {
-    /// The small file that says that `isRelocated` holds.
+    /// The marker file that persists `isRelocated`.
     static let file = "relocated"
 
     /// The nodes in cluster.toml.
@@ -20,8 +20,8 @@ struct MemberAddresses: Sendable {
     /// Whether a node starts away from the cluster that it remembers: it has a new address, and its configuration leads
     /// to no member's old one.
     ///
-    /// - Parameter isCopy: the directory shows that it was copied. A clone of a whole volume does not, and is known by
-    ///   a file that has new addresses for the others too.
+    /// - Parameter isCopy: the directory shows signs of cloning. A block-level clone does not, and is recognized by a
+    ///   configuration that also has new addresses for the other members.
     static func isElsewhere(
         _ own: ClusterConfiguration.Node,
         listed: [ClusterConfiguration.Node],
@@ -54,14 +54,14 @@ struct MemberAddresses: Sendable {
             } else if let named = listed.first(where: { $0.id == node.name }) {
                 (peer.host, peer.port) = (named.host, named.meshPort)
             } else if isRelocated || list.former.contains(where: { $0.id == node.id }) {
-                // While the log is replayed, the list may have nodes that were given up later.
+                // While the log is replayed, the list may have nodes that were removed by force later.
                 (peer.host, peer.port) = ("", 0)
             }
             return peer
         }
     }
 
-    /// The gossip addresses of the other nodes in the file, and of the members that this node has met.
+    /// The gossip addresses of the other nodes in the configuration, and of the members that this node has met.
     func gossipSeeds(_ list: MemberList, own name: String) -> [String] {
         let named = listed.filter { $0.id != name }.map {
             "\($0.host.contains(":") ? "[\($0.host)]" : $0.host):\($0.gossipPort)"

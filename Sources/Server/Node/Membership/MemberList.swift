@@ -7,7 +7,7 @@ import SWIM
 /// to find the others. The control group has the authoritative list.
 package struct MemberList: Sendable, Equatable {
     package var nodes: [ClusterNode]
-    /// Nodes that `vencejo recover`, `restore` or `forget` gave up.
+    /// Nodes that `vencejo recover`, `restore` or `forget` removed by force.
     package var former: [FormerNode] = []
     /// The feature level that the cluster had agreed on. This disk may contain its formats.
     package var featureLevel: UInt16 = FeatureLevel.initial
@@ -51,7 +51,7 @@ package struct MemberList: Sendable, Equatable {
         return list
     }
 
-    /// Throws if this program may not be able to read everything that the cluster has written here.
+    /// Throws if this version may not be able to read everything that the cluster has written here.
     func checkFeatureLevel() throws(NodeError) {
         let supported = FeatureLevel.newest
         if featureLevel > supported { throw .featureLevel(cluster: featureLevel, program: supported) }
@@ -112,11 +112,11 @@ package struct MemberList: Sendable, Equatable {
         return writer.bytes
     }
 
-    /// The beginning of the reason with which a node that was given up is refused. A node that receives it soon after
-    /// its start ends. Older nodes look for the same words.
+    /// The prefix of the refusal sent to a node that was removed by force. A node that receives it soon after startup
+    /// exits. Older versions match this text, so it must not change.
     static let givenUp = "this node was given up when its cluster was recovered from the loss of a majority"
 
-    /// Returns what a node that was given up is told, or nil for any other.
+    /// Returns the refusal for a node that was removed by force, or nil for any other node.
     func dismissal(name: String, node: NodeID) -> String? {
         guard former.contains(where: { $0.id == node }) else { return nil }
         return "\(MemberList.givenUp), or by `vencejo forget` or `restore` (\(name), identity \(node)): its data is "

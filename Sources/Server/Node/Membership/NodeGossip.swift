@@ -133,7 +133,7 @@ final class NodeGossip: @unchecked Sendable {
     /// Announces whether this node is draining. Other nodes redirect no clients to a draining node.
     func setDraining(_ draining: Bool) { isDraining.withLock { $0 = draining } }
 
-    // MARK: What is seen
+    // MARK: Membership updates
 
     private func tick(_ now: Instant) {
         guard now >= nextLook else { return }
@@ -184,7 +184,7 @@ final class NodeGossip: @unchecked Sendable {
 
     /// Updates the nodes to which clients are redirected when this node is full.
     private func redirect(_ alive: [Member]) {
-        // A node that was given up may come back with its old disk, and cannot serve anybody.
+        // A node that was removed by force may come back with its old disk, and cannot serve anybody.
         let members = Set(node.members.list.nodes.map(\.id))
         let targets = RedirectTargets(
             alive.filter { $0.node != node.identity.node && $0.state == .alive && !$0.metadata.isDraining }
@@ -219,7 +219,8 @@ final class NodeGossip: @unchecked Sendable {
                 + "\(theirs.metadata.name) (\(theirs.node)) at \(theirs.address): stop one of them"
             node.events.append(kind: "gossip", text)
             node.logger.error("\(text)")
-            // Votes belong to the last start of a node. This process is an earlier one, on another copy of the disk.
+            // Only a node's latest incarnation may vote. This process is an earlier one, and a later one runs on a
+            // clone of its disk.
             let own = node.identity.node
             if mine.node == own, theirs.node == own, theirs.incarnation >> 24 > node.storage.incarnation {
                 node.logger.endProcess(text, status: NodeError.leftStatus)
@@ -227,7 +228,7 @@ final class NodeGossip: @unchecked Sendable {
         }
     }
 
-    // MARK: Questions
+    // MARK: Queries
 
     func keys(_ request: GossipKeysRequest) async -> GossipKeysAnswer { await gossip.answer(request, node: node.name) }
 

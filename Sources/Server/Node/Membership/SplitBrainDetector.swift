@@ -2,8 +2,9 @@ import Broker
 import Primitives
 import SWIM
 
-/// Finds nodes that should be in this cluster and run as another one. Example: two nodes were used alone, and could not
-/// reach each other when they were started with a common file. Their links are never made, but their gossip meets.
+/// Detects split brain: nodes that should be in this cluster but run as a separate one. For example, two nodes each ran
+/// alone, and could not reach each other when they were restarted with a shared configuration. They never establish a
+/// mesh link, but they see each other through gossip.
 struct SplitBrainDetector: Sendable {
     /// The nodes that gossip knows and that were members while this process ran. One that has left still drains.
     private var known: Set<NodeID> = []
@@ -11,7 +12,7 @@ struct SplitBrainDetector: Sendable {
     /// Sorted.
     private(set) var names: [String] = []
 
-    /// A new member may say that it is one before this node has heard so.
+    /// A grace period, because a new member may announce its membership before this node learns of it.
     private static let timeout = Interval.seconds(3)
 
     /// - Parameter isExpected: whether this node was told that the node of that name is in its cluster.

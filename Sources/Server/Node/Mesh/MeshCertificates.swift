@@ -4,7 +4,7 @@ import Locks
 import Logging
 import SystemOpenSSL
 
-/// This node's certificate for other nodes, which follows the configuration and its files while the node runs.
+/// This node's certificate for mTLS between nodes. Reloaded when the configuration or its files change.
 final class MeshCertificates: Sendable {
     private struct State {
         var context: TLSContext
@@ -34,7 +34,7 @@ final class MeshCertificates: Sendable {
         body?(context)
     }
 
-    /// Reads the files again whenever one of them has changed. If they cannot be used, the last ones stay.
+    /// Reloads the files whenever one changes. If they are invalid, the previous certificates stay in use.
     func follow(_ live: LiveSettings, _ logger: Logger) async throws {
         try await changes.follow {
             live.current.mesh.files

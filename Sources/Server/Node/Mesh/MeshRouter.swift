@@ -13,10 +13,11 @@ final class MeshRouter: Sendable {
     private let events: EventLog
     private let logger: Logger
     private let started = MonotonicClock.now()
-    /// The refusals of nodes that were given up. They try again every second, and each one is an event once.
+    /// Refusals already reported. Nodes that were removed by force retry every second, but should cause only one event
+    /// each.
     private let refusals = RankedLock(.registry, Set<String>())
 
-    /// A node that is told within this time after its start that it was given up has just come back.
+    /// A node that is told within this time after its start that it was removed by force has just come back.
     private static let returning = Interval.seconds(60)
 
     init(_ node: NodeRuntime, _ shards: BrokerShards, _ relay: AdminRelay) {
@@ -61,14 +62,14 @@ final class MeshRouter: Sendable {
         }
     }
 
-    /// This node or its peer was given up: by `vencejo forget`, or when the cluster was recovered from the loss of a
-    /// majority.
+    /// This node or its peer was removed by force: by `vencejo forget`, or when the cluster was recovered from the loss
+    /// of a majority.
     private func givenUp(_ address: String, _ reason: String) {
         let isNew = refusals.withLock { $0.insert(reason).inserted }
         if reason.hasPrefix(MemberList.givenUp) {
             if isNew { events.append(kind: "member", "refused a link: \(reason)") }
         } else if MonotonicClock.now() - started < MeshRouter.returning {
-            // Together with other nodes that were given up, it could form the old majority and continue the old
+            // Together with other nodes that were removed by force, it could form the old majority and continue the old
             // cluster.
             logger.endProcess(reason, status: NodeError.leftStatus)
         } else {

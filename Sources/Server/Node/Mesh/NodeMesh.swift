@@ -8,7 +8,7 @@ import NIOCore
 import PeerProtocol
 import Primitives
 
-/// A node's side of the mesh: its links to other nodes, and the lobby in which a new cluster forms.
+/// A node's side of the mesh: its links to other nodes, and the bootstrap phase in which a new cluster forms.
 struct NodeMesh: Sendable {
     /// Confined to shard 0's loop.
     let links: Mesh
@@ -66,24 +66,24 @@ struct NodeMesh: Sendable {
         let mesh = NodeMesh(links: links, bootstrap: bootstrap, loop: shard.loop, inboxes: inboxes)
         await mesh.introduce(search.introduction)
         if let level = storage.members?.featureLevel {
-            // Older programs log a warning when they are asked, so they get time to dial first.
+            // Older versions log a warning when they receive an inquiry, so give them time to dial first.
             try await shard.loop.submit { links.inquire(after: level >= 4 ? .zero : .seconds(2)) }.get()
         }
         return mesh
     }
 
     /// The nodes that the mesh dials first: the members of the cluster when this node last ran, and otherwise the nodes
-    /// in the file. A node that joins finds the other members by gossip.
+    /// in the configuration. A node that joins finds the other members by gossip.
     private static func peers(_ setup: NodeSetup, _ storage: NodeStorage) -> [MeshPeer] {
         let listed = setup.configuration.nodes
         let others = listed.map { MeshPeer(name: $0.id, host: $0.host, port: $0.meshPort) }
         guard let members = storage.members else { return others }
-        // A node that was alone asks the others in the file whether they belong to another cluster.
+        // A node that was alone asks the others in the configuration whether they belong to another cluster.
         return members.nodes.count == 1 ? others : storage.addresses.meshPeers(members, seen: [])
     }
 
-    /// Waits until the node may take part. Returns the founders of a new cluster, or nil if the node goes on with what
-    /// its directory says; and what others know that its disk has lost.
+    /// Waits until the node may enter its cluster. Returns the founders if the cluster is new, and any loss of data on
+    /// this disk that peers have reported.
     func search(_ setup: NodeSetup, _ storage: NodeStorage) async throws -> (founders: [String: NodeID]?, loss: String?)
     {
         var admin: NodeAdmin?

@@ -5,7 +5,7 @@ import PeerProtocol
 import Primitives
 import Rooms
 
-/// The texts and figures about load in the status, the metrics and the events.
+/// Formats load figures for the status, the metrics and the events.
 extension NodeReport {
     static func load(_ brokers: [BrokerStatus], _ configuration: ClusterConfiguration) -> StatusReport.Load {
         let loads = brokers.flatMap(\.partitions).compactMap(\.load).filter { $0.weight > 0 }

@@ -83,7 +83,7 @@ package struct NodeReport: NodeReporting {
     /// healthy, and its status says so.
     static let full = HealthReport.unhealthy("the node is at its limit of connections")
 
-    /// The partitions without an owner in reach that still says so.
+    /// The partitions that no reachable node currently claims to own.
     func ownerless() async -> [PartitionID] {
         await collect().flatMap(\.broker.partitions).filter { $0.owner == nil || $0.isOwnerSilent }.map(\.id).sorted()
     }
@@ -113,7 +113,7 @@ package struct NodeReport: NodeReporting {
         return count == 0 ? nil : "\(count) of \(partitions.count) partitions have no owner in reach"
     }
 
-    /// What is wrong with the whole cluster, which is no reason to send clients to another node.
+    /// Cluster-wide problems. They do not affect readiness, because no other node would serve clients better.
     private static func health(_ shards: [BrokerStatus], strangers: String?) -> StatusReport.Health {
         let missing = shards.missingCopies
         var problems = strangers.map { [$0] } ?? []

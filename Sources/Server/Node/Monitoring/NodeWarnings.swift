@@ -89,7 +89,8 @@ package enum NodeWarnings {
     /// How long a cluster counts as new.
     private static let newFor: UInt64 = 3600 * 1000
 
-    /// Who sees this at a cluster with years of messages knows that its nodes have found the wrong directories.
+    /// Reports that the cluster is new. An operator who expected existing data can tell from this that the nodes
+    /// started on the wrong directories.
     private static func newCluster(
         _ configuration: ClusterConfiguration,
         _ directory: NodeDirectory,
@@ -124,8 +125,8 @@ package enum NodeWarnings {
         return warnings + [descriptors(configuration), directory.warning].compactMap { $0 }
     }
 
-    /// Those of the warnings at `time` that say nothing more than that this is a trial: a cluster that only its own
-    /// machine can reach is usually new, has no redundancy, and runs with a shell's limit of open files.
+    /// The warnings at `time` that are expected in a local trial: a cluster that only its own machine can reach is
+    /// usually new, has no redundancy, and runs with a shell's limit of open files.
     static func trialAdvice(
         _ configuration: ClusterConfiguration,
         members: [ClusterNode],

@@ -16,7 +16,7 @@ final class KeySaves: Sendable {
         var saved: [GroupID: UInt64] = [:]
         /// Shards whose log cannot be written.
         var blocked: Set<Int> = []
-        /// Starts with the start of the node, as in Redis, because what is on disk then is saved.
+        /// Initially the startup time, as in Redis, because the data loaded from disk counts as saved.
         var lastSave = WallClock.now()
         var isLastGood = true
         var lastDuration: UInt64?

@@ -1,10 +1,10 @@
 import Broker
 import Primitives
 
-/// The owners of the key partitions as Redis clients are told them.
+/// The owners of the key partitions as reported to Redis clients.
 ///
-/// Redis names a master that has died until it has a successor. Clients rely on that: redis-py takes a list of slots
-/// with a hole for a broken cluster, and sleeps for longer than a failover takes.
+/// Redis keeps reporting a dead master until it has a successor. Clients rely on that: redis-py treats a gap in the
+/// slot map as a broken cluster, and sleeps for longer than a failover takes.
 struct NamedOwners {
     /// After this time without an owner, there is no failover under way, and clients are told so.
     private static let timeout = Interval.seconds(2)

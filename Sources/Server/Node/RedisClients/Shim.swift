@@ -14,7 +14,7 @@ import Rooms
 import SWIM
 import SystemOpenSSL
 
-/// The shim of a node: the state that its shards share, including what they know of the cluster.
+/// A node's RESP server: the state that its shards share, including what they know of the cluster.
 final class Shim: Sendable {
     let node: RESPNode
     let saves: KeySaves
@@ -84,7 +84,7 @@ final class Shim: Sendable {
         }
     }
 
-    /// Audits every refusal, and logs at most one line a minute for each reason, whoever tries how often.
+    /// Audits every refusal, and logs at most one line a minute for each reason, however many attempts there are.
     private static func refusalLog(_ logger: Logger, _ denials: AuditLog?)
         -> @Sendable (RESPRefusal, () -> String) -> Void
     {

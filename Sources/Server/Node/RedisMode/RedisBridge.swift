@@ -25,7 +25,7 @@ final class RedisBridge: Sendable {
         self.configuration = configuration
     }
 
-    /// Whether it has ever been known if Redis is reachable.
+    /// Whether the first attempt to reach Redis has succeeded or failed yet.
     func hasBegun(isKnown: Bool) -> Bool {
         begun.withLock { begun in
             begun = begun || isKnown

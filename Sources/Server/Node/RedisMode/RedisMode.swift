@@ -10,8 +10,8 @@ import Sessions
 import SystemOpenSSL
 
 extension NodeService {
-    /// Starts what serves the hubs of a node in Redis mode, which has no log, no mesh and no consensus. The adapter
-    /// runs on shard 0.
+    /// Starts the backplane of a node in Redis mode, which has no log, no mesh and no consensus. The adapter runs on
+    /// shard 0.
     static func startRedisMode(_ setup: NodeSetup, _ parts: inout RunningParts) async throws -> NodeBackplane {
         let (configuration, logger) = (setup.configuration, setup.logger)
         let fence = TakeoverFence(setup)
@@ -33,7 +33,8 @@ extension NodeService {
             settings.nodeSubscriptions = setup.usage.subscriptions
             let gateway = GatewayConfiguration(setup, node: identity, shard: shard.index)
             let hub = Hub(settings: settings, now: MonotonicClock.now())
-            // Redis mode has no levels, and stores these things in a way that earlier versions tolerate.
+            // Redis mode has no feature levels, and stores authors and attempts in a way that earlier versions
+            // tolerate.
             hub.tracksAuthorsAndAttempts = true
             return RedisShard(
                 shard: shard,

@@ -62,7 +62,7 @@ struct RedisNodeReport: NodeReporting {
 
     private func readiness() async -> HealthReport {
         let status = await bridge.status()
-        // If Redis hangs later, all nodes have the same trouble, and none is better for clients.
+        // Stay ready if Redis hangs later: all nodes are affected, so clients gain nothing by moving.
         let isReady = bridge.hasBegun(isKnown: status.isUp || status.isFallback)
         return isReady ? .healthy : .unhealthy("Redis: \(status.reason)")
     }

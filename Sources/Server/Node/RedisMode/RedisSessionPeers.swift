@@ -10,16 +10,17 @@ import RedisBackplane
 ///
 /// Every node listens to a channel of its own, so the channels say which nodes there are. A call goes to each of these
 /// channels. The answers come back in a stream, because Redis closes a subscriber's connection if megabytes arrive at
-/// once, and rooms would then stand still.
+/// once, and rooms would then stall.
 final class RedisSessionPeers: SessionPeers {
-    /// A stream of answers that nobody has waited for is removed after so many milliseconds.
+    /// The TTL of a reply stream, in milliseconds, in case the caller has stopped waiting.
     private static let answerLife: UInt64 = 5000
     private static let answersAtOnce = 1024
 
     private let bridge: RedisBridge
     private let names: RedisNames
     private let node: String
-    /// Tells this process from others. Nodes that are configured by variables may all have the same name.
+    /// Distinguishes this process from others. Nodes that are configured by environment variables may all have the same
+    /// name.
     private let identity: UInt64
     private let answering = RankedLock(.registry, 0)
 
@@ -36,7 +37,7 @@ final class RedisSessionPeers: SessionPeers {
         let end = MonotonicClock.now() + timeout
         let number = UInt64.random(in: 0 ... .max)
         guard var open = try? await send(call, number) else { return [SessionReport(unreached: "Redis")] }
-        // A node that is just connecting to Redis again has clients, but no channel.
+        // A node that is reconnecting to Redis has clients, but no channel.
         let absent = bridge.configuration.nodes.map(\.id).filter { $0 != node && !open.contains($0) }
         var reports: [UInt64: SessionReport] = [:]
         var (last, pause) = (Array("0".utf8), 1)
@@ -112,7 +113,7 @@ final class RedisSessionPeers: SessionPeers {
         answer.writeString(node)
         answer.writeRaw(report)
         let key = RESPArgument(names.answers(to: call.number))
-        // If this fails, the asker names this node as unreached.
+        // If this fails, the caller reports this node as unreached.
         _ = try? await bridge.ask([
             RESPCommand("XADD", key, "*", "answer", RESPArgument(answer.bytes)),
             RESPCommand("PEXPIRE", key, RESPArgument(RedisSessionPeers.answerLife)),

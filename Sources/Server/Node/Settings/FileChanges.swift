@@ -9,7 +9,7 @@ struct FileChanges: Sendable {
     /// Create it before the files are read, so that no change in between is missed.
     init(_ paths: [String]) { last = paths.map(FileChanges.version) }
 
-    /// Calls `body` whenever one of the files has changed, or there are others, until the task is cancelled.
+    /// Calls `body` whenever one of the files has changed, or the list of paths has, until the task is cancelled.
     func follow(_ paths: () -> [String], _ body: () -> Void) async throws {
         var last = last
         while true {

@@ -6,7 +6,7 @@ import PeerProtocol
 import Primitives
 
 /// The settings that the cluster has agreed on, as this node knows them. Keeps them for the node's next start, and
-/// tells operators where the node's own file differs.
+/// tells operators where the node's own configuration differs.
 ///
 /// May be used on any thread.
 final class SettingsAgreement: Sendable {
@@ -85,7 +85,7 @@ final class SettingsAgreement: Sendable {
 }
 
 extension SharedSettings.Difference {
-    /// For news: the new value, and the former one.
+    /// Describes a change: the new value and the previous one.
     fileprivate var text: String { values.map { "\(setting) = \($0.file) (was \($0.cluster))" } ?? setting }
 
     fileprivate func text(in path: String) -> String {

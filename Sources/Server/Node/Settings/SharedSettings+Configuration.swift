@@ -6,7 +6,7 @@ import Rooms
 import SystemOpenSSL
 
 extension SharedSettings {
-    /// What a node's file says.
+    /// The shared settings in a node's own configuration.
     init(_ configuration: ClusterConfiguration) {
         let keys = configuration.keys
         self.init(
@@ -46,7 +46,7 @@ extension SharedSettings {
         return digests
     }
 
-    /// A setting for which a node's file has another value than the cluster follows, as `cluster.toml` spells them.
+    /// A setting whose value in this node's configuration differs from the cluster's, in `cluster.toml` syntax.
     struct Difference {
         var setting: String
         /// Nil if the values are not known or must not be shown.
@@ -89,7 +89,7 @@ extension SharedSettings {
             compare("\(name).max_ttl", own.maxTimeToLive, other.maxTimeToLive) { SharedSettings.duration(UInt64($0)) }
             compare("\(name).ttl_spread", own.spread, other.spread) { "\($0)" }
         }
-        // A program of another version may compare other settings.
+        // Another version may compare other settings.
         for (name, digest) in digests.sorted(by: { $0.key < $1.key }) {
             if let other = agreed.digests[name], other != digest { differences.append(Difference(setting: name)) }
         }

@@ -4,7 +4,7 @@ import Primitives
 /// order.
 ///
 /// After a failure (such as a full disk), all remaining appends are written again, including those that succeeded after
-/// the failed one. The log treats a rewritten entry as new and drops everything behind it. Example: the append of
+/// the failed one. The log treats a rewritten entry as new and drops everything after it. Example: the append of
 /// entries 1 to 3 fails, and that of 4 to 6 succeeds. Repeating only 1 to 3 would then remove 4 to 6.
 ///
 /// In the module of its only user, because the optimizer then specializes it. Otherwise a single SET takes a tenth
@@ -55,7 +55,7 @@ struct AppendQueue<Work> {
         return released
     }
 
-    /// Returns the appends to write again, in order. Call it when no append is under way.
+    /// Returns the appends to write again, in order. Call it when no append is in flight.
     mutating func retry() -> [(ticket: UInt64, work: Work)] {
         for row in appends.indices {
             appends[row].isDone = false

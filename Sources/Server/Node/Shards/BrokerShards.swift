@@ -4,7 +4,7 @@ import Hubs
 import LogStorage
 import NIOCore
 
-/// The shards of a node that has brokers. They end with their loops.
+/// The shards of a node that has brokers. They live as long as their loops.
 struct BrokerShards: Sendable {
     /// One for each loop, in the same order.
     let runtimes: [ShardRuntime]
@@ -25,10 +25,10 @@ struct BrokerShards: Sendable {
             settings.publishesByItself = !node.setup.showsBackup
             if node.setup.showsBackup { settings.lifecycleRoom = nil }
             settings.doubt = node.storage.directory.record.doubt
-            // A group that is missing in an old copy may have been there later.
+            // A group that is missing from an old image may have been added after the image was taken.
             settings.hasLostRecords = node.storage.hasLostRecords || settings.doubt == .all
             settings.agreedFeatureLevel = node.storage.members?.featureLevel ?? 1
-            // The file of a cluster's only node counts at once.
+            // In a single-node cluster, the node's configuration takes effect immediately.
             if let members = node.storage.members, members.nodes.count > 1 { settings.lastAgreed = node.storage.agreed }
             let broker = try Broker(
                 settings: settings,

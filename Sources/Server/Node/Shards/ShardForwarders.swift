@@ -59,7 +59,7 @@ final class ShardForwarders {
         if !lifecycle.stream.isEmpty, isHere(RoomName(lifecycle.room)) {
             let receiver = StreamReceiver(lifecycle.stream, length: lifecycle.streamLength, broker, gateway.loop)
             stream = receiver
-            // No webhook has a name with a blank.
+            // Webhook names cannot contain spaces, so this name is unique.
             add(.init(name: "lifecycle stream", room: RoomName(lifecycle.room)), receiver, as: "the lifecycle stream")
         }
         if forwarders.isEmpty { return nil }
@@ -96,8 +96,8 @@ final class ShardForwarders {
     }
 }
 
-/// Adds events to a stream of Redis clients. An entry's id is made of its message's time and offset, so the stream
-/// refuses an event that is sent again, and has each of them once.
+/// Adds events to a Redis stream. An entry's id is made of its message's time and offset, so the stream rejects a
+/// retried event and stores each one once.
 private final class StreamReceiver: EventReceiver {
     private let key: [UInt8]
     private let length: Int

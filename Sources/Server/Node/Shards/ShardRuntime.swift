@@ -166,7 +166,7 @@ final class ShardRuntime: @unchecked Sendable {
         case .peerUp(let peer): broker.onPeerUp(peer, waiting: node.mesh?.gauges.count(for: peer))
         case .peerDown(let peer): broker.onPeerDown(peer)
         case .peer(let peer, let message):
-            // Clocks are compared by the time of arrival, and a busy loop has last read its own long ago.
+            // Clock skew is measured at arrival, and a busy loop's cached time may be stale.
             if case .pulse = message { broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine()) }
             broker.onPeerMessage(from: peer, message)
         case .shard(let message):
@@ -209,8 +209,8 @@ final class ShardRuntime: @unchecked Sendable {
             swap(&box, &broker.outbox)
             if !box.peers.isEmpty {
                 node.mesh?.send(box.peers, from: shard.index)
-                // This thread writes entries of keys itself, and followers can write them at the same time. A busy
-                // loop gains more from sending to all sockets with one call.
+                // This thread writes Redis key entries itself, so flush first to let followers write in parallel. A
+                // busy loop gains more from sending to all sockets with one call.
                 if !shard.loop.isShared, case .append(_, _, isKeysOnly: true)? = box.storage.last {
                     node.mesh?.flush(from: shard.index)
                 }
@@ -238,8 +238,8 @@ final class ShardRuntime: @unchecked Sendable {
         if rounds == 16 || broker.hasPostponed { shard.setNeeds(.step) }
     }
 
-    /// A best-effort message has its answer already, so only the backlog keeps its client from filling a busy shard's
-    /// inbox.
+    /// A best-effort publish has already been answered, so only backpressure from the backlog keeps its client from
+    /// filling a busy shard's inbox.
     private func countInTransit(_ message: ShardMessage, _ sign: Int) {
         if case .request(.announce(_, _, let body)) = message { node.backlog.bytes.add(sign * body.count) }
     }
@@ -314,8 +314,8 @@ final class ShardRuntime: @unchecked Sendable {
         }
     }
 
-    /// Writes a single entry of keys without the lists and completions of `submit`, which take longer than the write.
-    /// Returns false if it has to take that way.
+    /// Writes a single Redis key entry without the lists and completions of `submit`, which take longer than the write.
+    /// Returns false if the entry must go through `submit`.
     private func writeAtOnce(_ item: StorageRequest.Item) -> Bool {
         item.entries.count == 1 && appends.count == 0 && !node.disk.isGone
             && node.writer.writeAtOnce(item.entries[0], of: item.group, hardState: item.hardState, sync: keySyncPolicy)
@@ -351,7 +351,7 @@ final class ShardRuntime: @unchecked Sendable {
             }
             return
         }
-        // What was written to a directory that is gone cannot be found again.
+        // Writes to a lost directory are not durable.
         guard !node.disk.isGone else { return }
         if let released = appends.succeeded(ticket) { broker.onDurable(ticket: released) }
         if wasBlocked, !appends.isBlocked { node.logger.notice("the log is written again") }

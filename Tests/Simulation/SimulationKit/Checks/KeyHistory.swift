@@ -1,9 +1,9 @@
 import Primitives
 
-/// What clients asked of one key, and whether some order of it explains every answer: linearizability.
+/// The operations on one Redis key, checked for linearizability: some sequential order must explain every reply.
 ///
-/// The search is Wing and Gong's with Lowe's memory of states that led nowhere ("Testing for linearizability", 2017).
-/// Histories here are short and few clients share a key, which keeps it small.
+/// The search is Wing and Gong's with Lowe's memoization of dead ends ("Testing for linearizability", 2017). Histories
+/// here are short and few clients share a key, which keeps it small.
 package struct KeyHistory {
     package enum Action: Equatable {
         case set(UInt64)
@@ -19,9 +19,9 @@ package struct KeyHistory {
         package var client: UInt32
         package var action: Action
         package var invoked: Instant
-        /// `.distantFuture` when nobody knows whether it was done.
+        /// `.distantFuture` if the outcome is unknown.
         package var returned: Instant
-        /// What it answered: the new value of an increment, what a get saw (0 when nothing).
+        /// The reply: the new value of an increment, or the value that a get read (0 if the key was missing).
         package var result: UInt64?
         /// A key that it has locked or renewed does not expire before this.
         package var keptUntil = Instant.zero
@@ -39,7 +39,7 @@ package struct KeyHistory {
 
     /// The key between two operations.
     private struct State: Equatable {
-        /// 0 if there is none.
+        /// 0 if the key does not exist.
         var value: UInt64 = 0
         /// From then on, it may expire at any moment. Only a write brings it back.
         var keptUntil = Instant.distantFuture
@@ -67,11 +67,11 @@ package struct KeyHistory {
         self.operations = operations
     }
 
-    /// Nil when the history is explained; else what is wrong.
+    /// Describes the violation, or returns nil if the history is linearizable.
     package func violation() -> String? {
-        // Reads that nobody saw the answer of say nothing.
+        // Unanswered reads constrain nothing.
         let all = operations.filter { !($0.isUnknown && $0.action == .get) }.sorted { $0.invoked < $1.invoked }
-        // What returned first was probably first, and what nobody saw return may never have been done.
+        // Try operations in order of completion. Unanswered ones come last, since they may never have run.
         let likely = all.indices.sorted { all[$0].returned < all[$1].returned }
         var done = [Bool](repeating: false, count: all.count)
         var seen: Set<[UInt64]> = []
@@ -93,7 +93,7 @@ package struct KeyHistory {
             }
             bits.append(word)
             guard seen.insert(bits).inserted, steps < 2_000_000 else { return false }
-            // Whatever comes next began before everything that is left had returned.
+            // The next operation must have started before any remaining one returned.
             var horizon = Instant.distantFuture
             for index in all.indices where !done[index] { horizon = min(horizon, all[index].returned) }
             for index in likely where !done[index] && all[index].invoked <= horizon {
@@ -102,7 +102,7 @@ package struct KeyHistory {
                 done[index] = true
                 if search(next, count + 1) { return true }
                 done[index] = false
-                // A get that fits here changes nothing: if it had come later, all that follows would be the same.
+                // A matching get leaves the state unchanged, so ordering it later cannot help.
                 if operation.action == .get, next == state { return false }
             }
             return false

@@ -6,11 +6,11 @@ import Primitives
 import Raft
 import Rooms
 
-/// Sees everything at once and knows what must never be: the invariants of consensus that need no history.
+/// Observes all nodes, and checks the consensus invariants that need no client history.
 ///
-/// An entry is what its (index, term) says, everywhere; a term has one leader; what was committed once stays, and is
-/// the same for all; a leader commits by counting entries of its own term; what a disk called durable is there after a
-/// restart; equal applied indices are equal states; an acknowledged publish is committed.
+/// An index and a term identify the same entry everywhere. A term has one leader. Committed entries never change, and
+/// are the same on all replicas. A leader commits only by counting entries of its own term. Durable writes survive a
+/// restart. Equal applied indices mean equal states. An acknowledged publish is committed.
 final class Oracle {
     struct EntryKey: Hashable {
         var index: LogIndex
@@ -21,24 +21,24 @@ final class Oracle {
         var term: Term
     }
 
-    /// One life of a room.
+    /// One epoch of a room.
     struct Life: Hashable {
         var room: RoomName
         var epoch: UInt64
     }
 
-    /// What a group has agreed on, and the state machine that it makes.
+    /// A group's committed log, and the state that results from applying it.
     struct Reference {
         var log: [Entry] = []
         var state: PartitionState?
         var keys: KeyPartition?
         /// Messages by offset, from 1.
         var messages: [Life: [UInt64]] = [:]
-        /// Of each room, the newest epoch with messages.
+        /// Each room's newest epoch that has messages.
         var epochs: [RoomName: UInt64] = [:]
     }
 
-    /// What a node's disk has promised of one group.
+    /// What a node's disk has reported as durable for one group.
     struct Promise {
         var term: Term = 0
         var vote: NodeID?
@@ -61,7 +61,7 @@ final class Oracle {
     var ownerChanges: [Int]
     var acknowledged = 0
     var tables = TableCheck()
-    /// A majority has gone back in time, so terms and indices may be used again. Only the history is checked then.
+    /// A majority was rolled back, so terms and indices may be reused. From then on, only the history is checked.
     var isRetired = false
 
     init(partitions: Int, keyPartitions: Int, nodes: Int) {
@@ -98,7 +98,8 @@ final class Oracle {
             } else {
                 known[group][key] = entry
             }
-            // A deposed leader may well write where others have committed, but nobody where it knows so itself.
+            // A deposed leader may write at an index that others have committed, but never at one that it knows to be
+            // committed.
             if entry.index <= examined[node.index][group] {
                 simulation.fail(
                     "node \(node.id) writes entry \(entry.index) of \(item.group), which it knows to be committed"
@@ -112,7 +113,7 @@ final class Oracle {
         }
     }
 
-    /// Bytes that came back from a disk are what was written.
+    /// Checks that entries read from disk match what was written.
     func check(_ entries: [Entry], of group: GroupID, at node: SimulatedNode, simulation: Simulation) {
         guard !isRetired else { return }
         for entry in entries {
@@ -227,8 +228,8 @@ final class Oracle {
         }
     }
 
-    /// Everybody whose votes the group's next leader may need, a list for each majority: the voters in force, those
-    /// before the last change, which not everybody may know to be over, and those of changes that are only written.
+    /// Every voter set in which the group's next leader may need a majority: the current one, the previous one (some
+    /// nodes may not know that the change is complete), and those of uncommitted changes.
     func voters(of id: GroupID, from genesis: [NodeID]) -> [[NodeID]] {
         let group = Int(id.rawValue)
         var before = Membership(voters: genesis)
@@ -260,7 +261,7 @@ final class Oracle {
         return false
     }
 
-    /// Takes in what the node's replicas believe to be committed.
+    /// Records and checks the entries that the node's replicas consider committed.
     func examine(_ node: SimulatedNode, simulation: Simulation) {
         guard node.isRunning, !isRetired else { return }
         for group in references.indices { examine(node, GroupID(rawValue: UInt32(group)), simulation: simulation) }
@@ -268,7 +269,7 @@ final class Oracle {
 
     private func examine(_ node: SimulatedNode, _ id: GroupID, simulation: Simulation) {
         let group = Int(id.rawValue)
-        // What a damaged replica believes does not count until it is replaced.
+        // Ignore a damaged replica until it is replaced.
         guard let raft = node.broker(of: id).raftNode(id), !raft.isFaulty else { return }
         let commit = raft.commitIndex
         guard commit > examined[node.index][group] else { return }
@@ -327,7 +328,7 @@ final class Oracle {
         }
     }
 
-    /// Offsets are dense, and an epoch whose room has ended never has another message.
+    /// Offsets are contiguous, and the epoch of a deleted room never gets another message.
     private func note(_ effect: PartitionState.Effect, _ group: Int, simulation: Simulation) {
         switch effect {
         case .published(_, _, let room, .appended(let at), let publication?):
@@ -458,13 +459,13 @@ final class Oracle {
     }
 }
 
-/// The number that a simulated publish carries in its payload; 0 when it is not one.
+/// The number that a simulated publish carries in its payload; 0 for any other message.
 func messageNumber(_ body: ArraySlice<UInt8>) -> UInt64 {
     guard let decoded = try? MessageBody(decoding: body) else { return 0 }
     return messageNumber(json: decoded.payload)
 }
 
-/// The same, of the payload itself: `{"n":17,"x":"…"}`.
+/// The message number in a bare payload: `{"n":17,"x":"…"}`.
 func messageNumber(json: some Collection<UInt8>) -> UInt64 {
     json.dropFirst(5).prefix { $0 >= 48 && $0 <= 57 }.reduce(0) { $0 * 10 + UInt64($1 - 48) }
 }

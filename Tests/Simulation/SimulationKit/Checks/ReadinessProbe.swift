@@ -2,8 +2,8 @@ import Broker
 import Primitives
 import Raft
 
-/// Asks nodes whether they are ready, as a load balancer does. None may be before its keys have applied all that their
-/// log had committed at its start.
+/// Polls readiness like a load balancer. A node must not be ready before its Redis keys reflect every entry that was
+/// committed when it started.
 final class ReadinessProbe: Client {
     /// By node.
     private var starts: [Int: (life: UInt32, committed: LogIndex)] = [:]

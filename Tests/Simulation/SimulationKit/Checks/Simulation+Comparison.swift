@@ -4,12 +4,11 @@ import Raft
 
 /// A replica whose log differs from the others', although all checksums are right.
 extension Simulation {
-    /// Changes what a node's disk holds of a log, and waits until the node has what the others have. The node may be
-    /// the owner.
+    /// Alters a log on one node's disk, and waits until it matches the other replicas again. The node may be the owner.
     func changeLog() -> Bool {
         guard latestControl?.featureLevel ?? 1 >= 3 else { return true }
         func length(_ partition: Int) -> UInt64 {
-            // What one of the replicas has dropped is not compared.
+            // Entries that any replica has dropped are not compared.
             let group = GroupID(partition: PartitionID(UInt32(partition)))
             let rafts = replicas(of: partition).map { nodes[Int($0.rawValue) - 1].broker(of: group).raftNode(group) }
             return rafts.map { $0.map { $0.lastIndex + 1 - $0.firstIndex } ?? 0 }.min() ?? 0
@@ -17,7 +16,7 @@ extension Simulation {
         guard let partition = (0..<swarm.allPartitions).max(by: { length($0) < length($1) }), length(partition) > 0
         else { return true }
         let members = replicas(of: partition)
-        // Two unsound copies could be a majority.
+        // Prefer an already damaged node, because two bad replicas could form a majority.
         let victim = members.first { nodes[Int($0.rawValue) - 1].wasTampered } ?? faultChance.pick(members)
         let group = GroupID(partition: PartitionID(UInt32(partition)))
         changedLog = (victim, group)

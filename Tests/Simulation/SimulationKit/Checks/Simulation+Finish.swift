@@ -7,9 +7,9 @@ import Primitives
 import Raft
 import Rooms
 
-/// The end of a run: healing, quiet, reading everything back, the checker.
+/// The end of a run: heal the faults, wait for the cluster to settle, read everything back and check the history.
 extension Simulation {
-    /// Everything in the core, which is the whole cluster in safety mode, is well again, and must come together.
+    /// Heals the core (the whole cluster in safety mode), which must then converge.
     func finish() {
         healEverything()
         if options.isLiveness { chooseCore() }
@@ -27,7 +27,7 @@ extension Simulation {
                 abandon(node)
             }
         }
-        // Clients of nodes outside go elsewhere; nobody begins anything new with the old load.
+        // Clients of nodes outside the core reconnect elsewhere, and the existing workload stops.
         for client in clients {
             client.windDown()
             if let connection = client.connection, !core.contains(connection.node) { connection.breakOff() }
@@ -55,7 +55,7 @@ extension Simulation {
         readBack()
     }
 
-    /// Runs until `condition` holds; a failure when it does not within `limit`.
+    /// Runs until `condition` holds. Fails the run if that takes longer than `limit`.
     func wait(_ limit: Interval, _ what: String, _ condition: () -> Bool) -> Bool {
         let end = now + limit
         while failures.isEmpty, now < end {
@@ -66,7 +66,7 @@ extension Simulation {
         return false
     }
 
-    /// The node that serves the partition, of those that are not abandoned.
+    /// The node that serves the partition, ignoring abandoned nodes.
     func owner(of partition: Int) -> SimulatedNode? {
         let id = PartitionID(UInt32(partition))
         return nodes.first { node in
@@ -74,7 +74,7 @@ extension Simulation {
         }
     }
 
-    /// The nodes that the partition's owner counts on, but for those that are abandoned.
+    /// The partition's replicas according to its owner, except for abandoned nodes.
     func replicas(of partition: Int) -> [NodeID] {
         let group = GroupID(partition: PartitionID(UInt32(partition)))
         let voters = owner(of: partition)?.broker(of: group).raftNode(group)?.membership.voters ?? []
@@ -106,7 +106,7 @@ extension Simulation {
         return true
     }
 
-    /// Every subscriber has what its room has.
+    /// Every subscriber has reached the head of its room.
     var subscribersAreLevel: Bool {
         clients.allSatisfy { client in
             if let browser = client as? Browser, !browser.isStuck {
@@ -133,15 +133,15 @@ extension Simulation {
         return head
     }
 
-    /// Consumers acknowledge all that they have, each offset once, and every replica's cursor gets there: what is lost
-    /// with an owner that hands over is sent to the next one.
+    /// Consumers acknowledge everything that they received, each offset once, and the cursor must reach that offset on
+    /// every replica. Acknowledgements lost in a handover are resent to the next owner.
     private func checkCursors() {
         for client in clients {
             guard let consumer = client as? Subscriber, consumer.isConsumer else { continue }
             let name = Array("c\(consumer.number)".utf8)
             let partition = PartitionID(consumer.room.slot * UInt32(swarm.partitions) / HashSlot.count)
             let group = GroupID(partition: partition)
-            // A window of one message takes a round trip for each.
+            // With a window of one, every message takes a round trip.
             let limit = Interval.seconds(60) + .milliseconds(40) * head(of: consumer.room)
             let isStored = wait(limit, "consumer \(consumer.number)'s cursor is stored") { [unowned self] in
                 let head = head(of: consumer.room)
@@ -149,11 +149,11 @@ extension Simulation {
                     let cursors = replicas(of: Int(partition.rawValue)).map { member -> UInt64 in
                         let state = nodes[Int(member.rawValue) - 1].broker(of: group).partitionState(partition)
                         let stored = state?.cursor(name, in: consumer.room) ?? 0
-                        // What retention took is announced as a gap, and nobody acknowledges that.
+                        // Messages deleted by retention are announced as a gap, which is not acknowledged.
                         return max(stored, (state?.head(of: consumer.room).first ?? 1) - 1)
                     }
                     trace.line(now) { "consumer \(consumer.number) acknowledged \(wanted), stored \(cursors)" }
-                    // A consumer that never acknowledged anything need not have one.
+                    // A consumer that never acknowledged anything need not have a cursor.
                     if cursors.allSatisfy({ $0 == wanted || wanted == 0 }) { return true }
                 }
                 return false
@@ -210,7 +210,7 @@ extension Simulation {
         for member in replicas(of: Int(partition.rawValue)) {
             let node = nodes[Int(member.rawValue) - 1]
             guard let state = node.broker(of: group).partitionState(partition), let store = node.store else { continue }
-            // What was over by an owner's clock was not shown any more.
+            // Use the fastest clock: an owner stops serving messages that have expired by its own clock.
             let latest = nodes.map { wall($0) }.max() ?? 0
             let head = state.head(of: room, at: latest)
             var log = ReplicaLog(
@@ -225,7 +225,7 @@ extension Simulation {
             while next < head.next {
                 let found = publications(room, from: next, state, store, node)
                 guard let last = found.last else {
-                    // What decayed after the last restart is found when somebody reads it: here.
+                    // Corruption since the last restart goes unnoticed until a read, such as this one.
                     if !node.wasTampered {
                         fail(
                             "node \(node.id) cannot read \(room) from \(next) on, its log is "
@@ -236,7 +236,7 @@ extension Simulation {
                     break
                 }
                 for publication in found {
-                    // Runs of messages go as a whole, and readers are told of each by itself.
+                    // Retention deletes whole runs of messages, but for readers each message expires individually.
                     if publication.timestamp < state.horizon(of: room, at: latest) {
                         log.floor = publication.offset
                         log.entries.removeAll()
@@ -285,7 +285,7 @@ extension Simulation {
         judgeKeys()
         var options = CheckOptions()
         options.gapPolicy = .belowFloor
-        // Where it must not, the oracle has said so.
+        // The oracle has already reported any illegal epoch change.
         options.epochMayChange = true
         options.epochMayKeepMessages = self.options.restoresMajority
         options.sessionsReadToEnd = true
@@ -295,7 +295,7 @@ extension Simulation {
         for violation in report.violations { fail("\(violation)") }
     }
 
-    // MARK: Words
+    // MARK: Diagnostics
 
     func describe() -> String {
         var lines: [String] = []

@@ -3,20 +3,20 @@ import Placement
 import Primitives
 import Raft
 
-/// Liveness mode: faults end only in a connected core; what is outside of it stays broken for good. Self-healing faults
-/// alone cannot show a livelock (TigerBeetle, "Simulation testing for liveness"). Nobody asks for changes of members
-/// from then on, but those that are under way must end, and whoever is left outside is to be replaced.
+/// Liveness mode: faults heal only in a connected core, and all other nodes stay broken. Self-healing faults alone
+/// cannot reveal a livelock (TigerBeetle, "Simulation testing for liveness"). No more membership changes are requested,
+/// but those in progress must complete, and nodes outside the core must be replaced.
 extension Simulation {
-    /// Draws a core: it has a sound majority of everybody whose votes any group may need.
+    /// Picks a random core that has an undamaged majority of every voter set that any group may need.
     func chooseCore() {
-        // Before the cluster has agreed who it is there is nobody to do without.
+        // Until the cluster has agreed on its first placement, it needs every node.
         guard let genesis = latestControl?.genesis else { return }
         var lists = oracle.voters(of: .control, from: swarm.broker.controlVoters)
         for partition in 0..<swarm.allPartitions {
             let id = PartitionID(UInt32(partition))
             lists += oracle.voters(of: GroupID(partition: id), from: genesis.replicas(of: id))
         }
-        // Who has been let go is not counted on any more: that is what the leave waited for.
+        // Voter sets that contain a removed node are obsolete: its removal waited for that.
         lists += votersToCome
         lists.removeAll { $0.contains { nodes[Int($0.rawValue) - 1].isOutside } }
         // A damaged replica does not vote.
@@ -37,8 +37,8 @@ extension Simulation {
         wasChanging = latestControl.map(isPlaced) != true
     }
 
-    /// The voters of changes whose next step may be taken before anybody can notice that nodes have broken: whoever is
-    /// to vote is a learner already. A majority of them must not break in that very moment.
+    /// The future voters of changes that may advance before the failures are detected, because all new voters are
+    /// already learners. A majority of them must survive too.
     private var votersToCome: [[NodeID]] {
         guard let control = latestControl, let table = control.placement else { return [] }
         let staying = control.members.filter { !$0.isLeaving }.map(\.id)
@@ -69,15 +69,15 @@ extension Simulation {
             crash(node, .powerCut, isSilent: faultChance.chance(1, in: 2))
         case 1: pause(node)
         case 2:
-            // Hears everything and reaches nobody.
+            // The node can receive but not send.
             resume(node)
             for other in others { cut(from: node.index, to: other) }
         default:
-            // Is heard by everyone and hears nothing.
+            // The node can send but not receive.
             resume(node)
             for other in others { cut(from: other, to: node.index) }
         }
-        // The mesh gives up a link that has been silent for so long.
+        // The mesh closes a link after this much silence.
         after(.seconds(3)) { [unowned self] in
             for other in others where !network.isOpen(node.index, other) || node.isPaused {
                 drop(node.index, other, tellFirst: .zero, tellSecond: .zero)
@@ -94,7 +94,7 @@ extension Simulation {
         return (0..<swarm.allPartitions).allSatisfy { owner(of: $0) != nil }
     }
 
-    /// Every room takes a message from any node of the core, and everyone there gets it.
+    /// Checks that every room accepts a publish from any node of the core, and delivers it throughout the core.
     func publishInCore() -> Bool {
         let rooms = Set(swarm.rooms).sorted().filter { !$0.hasPrefix("be:") }
         var publishers: [Publisher] = []

@@ -1,5 +1,5 @@
-/// Things that must happen now and then, or the simulation proves less than it seems to. Each run counts them; the
-/// tests assert that no count over all seeds is zero.
+/// Coverage events: situations that some runs must reach, or the simulation proves less than it seems to. Each run
+/// counts them, and the tests assert that each occurs for at least one seed.
 package enum Sometimes: String, CaseIterable, Sendable {
     case ownerChanged = "owner changed"
     case ownerChangedInFlight = "owner changed with publishes in flight"
@@ -81,7 +81,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case copyTookOver = "a process on a copied disk took the place of its original"
 }
 
-/// How often each of them happened.
+/// How often each coverage event occurred.
 package struct SometimesCounts: Equatable, Sendable {
     package private(set) var counts = [Int](repeating: 0, count: Sometimes.allCases.count)
 

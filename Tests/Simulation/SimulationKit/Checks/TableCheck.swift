@@ -6,7 +6,7 @@ import RESP
 import Rooms
 import Sessions
 
-/// What the committed publications say of the keyed rooms and of dead letters, without the code that keeps tables.
+/// An independent model of keyed rooms and dead letters, built from the committed publications.
 struct TableCheck {
     static let lifecycle = RoomName("lifecycle")
     static let mirror = RoomName("mirror")

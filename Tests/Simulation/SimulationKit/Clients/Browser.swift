@@ -6,7 +6,7 @@ import Rooms
 import Sessions
 import WebSocket
 
-/// A browser with an SDK: it speaks the Centrifugo protocol to some node's gateway, stays in one room, and goes on from
+/// A browser with an SDK: it speaks the Centrifugo protocol to some node's gateway, stays in one room, and resumes from
 /// its position wherever it connects next. It reads slowly now and then.
 final class Browser: Client, StreamClient {
     private enum Phase: Equatable {
@@ -17,7 +17,7 @@ final class Browser: Client, StreamClient {
     }
 
     let room: RoomName
-    /// It is a consumer that never acknowledges, and stays away in the end.
+    /// The browser is a consumer that never acknowledges, and eventually disconnects for good.
     let isStuck: Bool
     private let roomNumber: UInt32
     private var phase = Phase.away
@@ -27,9 +27,9 @@ final class Browser: Client, StreamClient {
     private var rest: [UInt8] = []
     private var key: [UInt8] = []
     private var epoch: UInt64 = 0
-    /// The last offset that it has; nil before its first subscription.
+    /// The last offset received; nil before its first subscription.
     private(set) var last: UInt64?
-    /// Told of since the subscription was asked for.
+    /// The gap announced since the subscribe request.
     private var gap: (from: UInt64, to: UInt64)?
     private var isStopped = false
     private var slowUntil = Instant.zero
@@ -64,7 +64,7 @@ final class Browser: Client, StreamClient {
         after(chance.around(.milliseconds(30)) + .milliseconds(1)) { [unowned self] in step() }
     }
 
-    /// The node sends its clients away for a moment.
+    /// Briefly drains the node's clients.
     private func drain(_ connection: Connection) {
         simulation.atEdge(of: connection, after: .zero) {
             $0.browsers.retire()
@@ -103,7 +103,7 @@ final class Browser: Client, StreamClient {
         after(.seconds(3)) { [unowned self] in if stream === made, phase != .subscribed { leave() } }
     }
 
-    /// Goes away: with a close frame, or without a word.
+    /// Disconnects, with or without a close frame.
     private func leave() {
         guard let stream else { return }
         let made = stream.connection
@@ -134,7 +134,7 @@ final class Browser: Client, StreamClient {
         stream?.submit(frame)
     }
 
-    // MARK: What comes
+    // MARK: Receiving
 
     func receive(_ bytes: [UInt8], from stream: SimulatedStream) {
         guard self.stream === stream else { return }
@@ -147,7 +147,7 @@ final class Browser: Client, StreamClient {
                 rest = taken
                 return
             }
-            // A node that is being emptied, or that ends.
+            // The node is draining or shutting down.
             guard head.status == .switchingProtocols else { return leave() }
             do throws(ClientHandshakeError) {
                 _ = try ClientHandshake.check(head, key: key, sha1: SimulatedLoop.digest)

@@ -10,11 +10,11 @@ final class Connection {
     let number: UInt32
     let node: Int
     let shard: Int
-    /// Of the node's process.
+    /// The `SimulatedNode.life` in which the connection was opened.
     let life: UInt32
     /// Requests arrive in the order in which they were sent.
     private var lastArrival = Instant.zero
-    /// Once the first request has arrived.
+    /// Nil until the first request arrives.
     var session: SessionID?
     /// The client has left it, or it broke.
     private(set) var isClosed = false
@@ -30,7 +30,7 @@ final class Connection {
 
     func leave() { isClosed = true }
 
-    /// When something that is sent now and takes so long arrives.
+    /// The arrival time of a request sent now with this delay, preserving order.
     func arrival(after delay: Interval, now: Instant) -> Instant {
         lastArrival = max(lastArrival, now + delay)
         return lastArrival
@@ -43,8 +43,8 @@ final class Connection {
     }
 }
 
-/// A client: one logical process over all its connections. Requests travel for a moment; answers and messages arrive at
-/// once, and what they lead to happens later.
+/// A client: one logical process across all its connections. Requests are delayed. Replies and messages arrive
+/// immediately, and the client reacts later.
 class Client {
     unowned let simulation: Simulation
     /// The checker's process number.
@@ -59,8 +59,7 @@ class Client {
 
     func draw() -> UInt64 { simulation.clientChance.next() }
 
-    /// A connection to some running node of those that clients may use, another one than now if there is one; nil when
-    /// there is none.
+    /// Connects to a running node that clients may use, preferring a different one. Returns nil if there is none.
     func connect() -> Connection? {
         let candidates = simulation.core.filter {
             simulation.nodes[$0].isRunning && !simulation.nodes[$0].isAbandoned
@@ -80,7 +79,7 @@ class Client {
         return made
     }
 
-    /// Leaves the connection; the server notices at once, or after a while.
+    /// Closes the connection. The server notices immediately or after a delay.
     func disconnect(isAbrupt: Bool) {
         guard let left = connection else { return }
         connection = nil
@@ -111,23 +110,23 @@ class Client {
 
     func epochNumber(_ epoch: UInt64) -> UInt32 { simulation.history.epochs.number(of: String(epoch, radix: 16)) }
 
-    // MARK: For each kind of client
+    // MARK: Subclass hooks
 
-    /// Begins, some time after the cluster.
+    /// Starts the client, some time after the cluster.
     func begin() {}
-    /// Takes nothing new up; what is under way may end.
+    /// Stops issuing requests. Those in flight may complete.
     func windDown() {}
     var isIdle: Bool { true }
     /// For error messages.
     var state: String { "" }
-    /// At the end of the run: what never returned.
+    /// Records the operations that are still unanswered at the end of the run.
     func finish() {}
     func disconnected(_ connection: Connection) {}
     func published(_ command: UInt64, _ result: Result<PublishOutcome, RequestError>) {}
     /// Returns the offset at which the connection's queue was full; nil when everything was taken.
     func subscribed(_ command: UInt64, _ result: Result<SubscribeResult, RequestError>) -> UInt64? { nil }
     func history(_ command: UInt64, _ result: Result<HistoryResult, RequestError>) {}
-    /// Returns the first offset that the connection's queue had no place for; nil when everything was taken.
+    /// Returns the first offset that the connection's queue had no space for; nil when everything was taken.
     func receive(_ room: RoomName, _ publications: [Publication]) -> UInt64? { nil }
     func gap(_ gap: Gap) {}
     func resubscribe() {}

@@ -3,19 +3,19 @@ import Hubs
 import Keys
 import Primitives
 
-/// Uses keys as a Redis client at any node's shim does: one command at a time, and after an error it does not know
-/// whether the last one was done.
+/// Runs Redis commands on any node, one at a time, as the RESP server would. After an error, the last command's outcome
+/// is unknown.
 final class KeyClient: Client {
     private enum Role {
         case register(String)
         case counter(String)
-        /// Pushes numbers that no other push has.
+        /// Pushes unique numbers.
         case pusher
-        /// Takes them, waiting when there are none.
+        /// Pops them, blocking while the list is empty.
         case popper
-        /// Fills the memory with keys that may go at any time.
+        /// Fills memory with evictable keys.
         case filler
-        /// Sets keys that live for a while, and looks how long they do.
+        /// Sets keys with a TTL, and checks when they expire.
         case leaser
 
         var isLeaser: Bool { if case .leaser = self { true } else { false } }
@@ -25,10 +25,10 @@ final class KeyClient: Client {
         var key: String
         var life: Interval
         var asked: Instant
-        /// When it was certainly set.
+        /// When the write was confirmed.
         var begun: Instant?
 
-        /// Clocks may be off by half of the longest way between nodes, and a log that is ahead makes up for it slowly.
+        /// Clocks may be off by half of the longest network delay, and a log whose time is ahead converges only slowly.
         static let tolerance = Interval.milliseconds(700)
     }
 
@@ -60,7 +60,7 @@ final class KeyClient: Client {
 
     override func windDown() {
         isStopped = true
-        // Nobody pushes any more: who still waits goes.
+        // The pushers have stopped, so a blocked popper would wait forever.
         if case .popper = role, pending != nil { leave() }
     }
 
@@ -157,7 +157,7 @@ final class KeyClient: Client {
             )
         }
         guard !waits else { return }
-        // The client's own patience.
+        // The client-side timeout.
         after(simulation.swarm.broker.requestTimeout * 3) { [unowned self] in
             guard pending?.command == command else { return }
             pending = nil
@@ -173,7 +173,7 @@ final class KeyClient: Client {
         forgetLease()
     }
 
-    /// Nobody knows whether a lease that was not confirmed has begun.
+    /// An unconfirmed lease may or may not exist, so it cannot be checked.
     private func forgetLease() { if lease?.begun == nil { lease = nil } }
 
     override func keys(_ command: UInt64, _ result: Result<KeyOutcome, RequestError>) {
@@ -188,7 +188,7 @@ final class KeyClient: Client {
             forgetLease()
             disconnect(isAbrupt: false)
         case .failure:
-            // Certainly not done: as if it had never been asked.
+            // The command definitely did not run, so forget it.
             pending = nil
             forgetLease()
             if let row = asked.row { simulation.keyOperations[row].operation.action = .get }
@@ -246,7 +246,7 @@ final class KeyClient: Client {
 }
 
 extension Simulation {
-    /// Somebody has got a number from the list.
+    /// Records a number that a client popped from the list.
     func pop(_ value: UInt64) {
         if !pushed.contains(value) { fail("\(value) was popped and never pushed") }
         if !popped.insert(value).inserted { poppedTwice.insert(value) }
@@ -269,7 +269,7 @@ extension Simulation {
         return keyOperations.count - 1
     }
 
-    /// An owner that answers early, and everything that it has answered, is gone or will be.
+    /// Notes whether an owner that replies before replicating has lost, or will lose, writes that it acknowledged.
     func noteKeysAhead(_ node: SimulatedNode, isDying: Bool) {
         for broker in node.brokers
         where broker.counters.keyEntriesUnconfirmed > 0 || (isDying && broker.keyEntriesAhead > 0) {
@@ -277,8 +277,8 @@ extension Simulation {
         }
     }
 
-    /// Every answer about a key is explained by one order of all commands. Where an owner was lost with something that
-    /// it had answered early, every answer was at least true of some state: nothing is read that nobody wrote.
+    /// Checks that every key's history is linearizable. If an owner was lost with writes that it had acknowledged
+    /// early, checks only that every value read was written at some point.
     func judgeKeys() {
         for node in nodes {
             noteKeysAhead(node, isDying: node.isAbandoned)

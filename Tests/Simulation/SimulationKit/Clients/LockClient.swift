@@ -16,11 +16,11 @@ final class LockClient: Client {
         case slow
     }
 
-    /// A command with so many arguments is slow, and takes `slowTime`.
+    /// A command with this many arguments is slow, and takes `slowTime`.
     static let slowArguments = 10
     static let slowTime = Interval.milliseconds(150)
     private static let life = Interval.milliseconds(40)
-    /// The same, less what the clocks of two owners may differ by.
+    /// The lock's TTL minus the maximum clock skew between two owners.
     private static let shortestLife = Interval.milliseconds(20)
 
     private let role: Role
@@ -102,7 +102,7 @@ final class LockClient: Client {
         guard let row = asked.row else { return }
         switch result {
         case .success(.replied(let bytes)): answered(row, String(decoding: bytes, as: UTF8.self))
-        // Certainly not done: a read without an answer says nothing.
+        // The command definitely did not run. Turn it into an unanswered read, which the checker ignores.
         case .failure(let error) where error.isDefinite: simulation.keyOperations[row].operation.action = .get
         case .success, .failure: break
         }

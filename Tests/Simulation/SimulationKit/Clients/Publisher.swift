@@ -4,14 +4,14 @@ import Hubs
 import Primitives
 import Rooms
 
-/// Publishes to one room. A message whose fate is unknown is sent again, on any node, when its kind makes that safe.
+/// Publishes to one room. A message with an unknown outcome is retried, on any node, when its kind makes that safe.
 final class Publisher: Client {
     enum Kind {
-        /// Each message is sent once, in order, over one connection: it may be lost, never doubled.
+        /// Each message is sent once, in order, over one connection: it may be lost but never duplicated.
         case plain
-        /// An idempotency key each, sent again until it is decided.
+        /// Each message has an idempotency key, and is retried until its outcome is known.
         case keyed
-        /// A producer's epoch and dense sequence; go-back-N.
+        /// Each message has a producer generation and a contiguous sequence number. Retries use go-back-N.
         case stamped
         case bestEffort
     }
@@ -20,14 +20,14 @@ final class Publisher: Client {
         var number: UInt64
         var epoch: UInt64 = 0
         var sequence: UInt64 = 0
-        /// The partition's owner changes when it was first sent.
+        /// The partition's count of owner changes when the message was first sent.
         var ownerChanges: Int
-        /// An attempt is under way.
+        /// The attempt in flight, if any.
         var command: UInt64?
         var connection: UInt32 = 0
         var invoked = Instant.zero
         var attempts = 0
-        /// Not sent again before.
+        /// The earliest time for a retry.
         var rested = Instant.zero
     }
 
@@ -38,7 +38,7 @@ final class Publisher: Client {
     private var open: [Message] = []
     private var epoch: UInt64 = 1
     private var nextSequence: UInt64 = 0
-    /// The newest epoch of which something is known to be appended.
+    /// The newest producer generation with a confirmed append.
     private var confirmedEpoch: UInt64 = 0
     private let window: Int
     private var isStopped = false
@@ -46,7 +46,7 @@ final class Publisher: Client {
     private let most: Int?
     private var created = 0
 
-    /// - Parameter most: messages after which it stops; nil to go on until it is told.
+    /// - Parameter most: how many messages to publish, or nil to continue until `windDown`.
     init(_ simulation: Simulation, _ kind: Kind, room: String, most: Int? = nil) {
         self.most = most
         self.kind = kind
@@ -88,7 +88,7 @@ final class Publisher: Client {
         if !isStopped, open.count < window { create() }
         send()
         var pause = simulation.clientChance.around(simulation.swarm.publishSpacing) + .microseconds(100)
-        // All publishers of such a room rest together, and long enough for it to end.
+        // All publishers of an expiring room pause together, long enough for it to be deleted.
         let rest = Publisher.round - simulation.now.nanoseconds % Publisher.round
         if !isStopped, open.isEmpty, simulation.swarm.mayEnd(room.description), rest < Publisher.rest {
             pause = Interval(nanoseconds: rest)
@@ -103,7 +103,7 @@ final class Publisher: Client {
         )
         simulation.nextMessage += 1
         if kind == .stamped, epoch > 1, confirmedEpoch == epoch, simulation.clientChance.chance(1, in: 20) {
-            // The process that was thought dead sends once more.
+            // A zombie process of the previous generation publishes again.
             message.epoch = epoch - 1
             message.sequence = 1_000_000
         } else if kind == .stamped {
@@ -116,7 +116,7 @@ final class Publisher: Client {
         if created == most { isStopped = true }
     }
 
-    /// Sends what is not under way. A stamped message waits for those before it to be under way, too.
+    /// Sends the messages that are not in flight. A stamped message waits until its predecessors are.
     private func send() {
         guard !open.isEmpty, let connection = connection ?? connect() else { return }
         for row in open.indices where open[row].command == nil {
@@ -155,7 +155,7 @@ final class Publisher: Client {
                 idempotencyKey: key[...]
             )
         }
-        // The client's own patience.
+        // The client-side timeout.
         let timeout = simulation.swarm.broker.requestTimeout * 2
         after(timeout) { [unowned self] in
             guard let row = open.firstIndex(where: { $0.command == command }) else { return }
@@ -164,7 +164,7 @@ final class Publisher: Client {
         }
     }
 
-    /// On to another connection; answers to what is under way are not waited for.
+    /// Switches to another connection without waiting for outstanding replies.
     private func change() {
         for row in open.indices.reversed() where open[row].command != nil { end(row, .info) }
         disconnect(isAbrupt: simulation.clientChance.chance(1, in: 2))
@@ -222,14 +222,14 @@ final class Publisher: Client {
         end(row, .ok, isDecided: true, position: position)
     }
 
-    /// A sequence before this one is missing: everything from the oldest open one on is sent again.
+    /// An earlier sequence number is missing, so resend everything from the oldest open message.
     private func goBack(_ row: Int) {
         let sequence = open[row].sequence
         end(row, .fail)
         if sequence == 0 { simulation.fail("sequence 0 of a producer was refused as out of order") }
     }
 
-    /// Writes the attempt down. A message that is not decided stays open when it may be sent again.
+    /// Records the attempt. A message with an unknown outcome stays open if it is safe to retry.
     private func end(_ row: Int, _ outcome: RecordOutcome, isDecided: Bool = false, position: Position? = nil) {
         let message = open[row]
         write(message, outcome, returned: simulation.now, position)
@@ -237,8 +237,8 @@ final class Publisher: Client {
             open.remove(at: row)
         } else {
             open[row].command = nil
-            // Every attempt is one more entry: clients that never slow down can ask for more than a cluster with
-            // entries of one command and messages of one entry does, and keep its queue longer than their patience.
+            // Back off. Every retry adds an entry, so without backoff clients could overload a cluster that is
+            // configured not to batch, and keep its queueing delay above their timeout forever.
             open[row].rested = simulation.now + simulation.swarm.broker.requestTimeout * UInt64(message.attempts / 10)
         }
     }
@@ -275,7 +275,7 @@ final class Publisher: Client {
         )
     }
 
-    /// The producer's process begins anew: what it had under way it does not know of any more.
+    /// Restarts the producer, which forgets its messages in flight.
     private func restartProducer() {
         for message in open where message.command != nil { write(message, .info, returned: simulation.now, nil) }
         open = []

@@ -81,7 +81,7 @@ final class Reader: Client {
         check(asked.room, answer, since: asked.since, isReverse: asked.isReverse, limit: asked.limit)
     }
 
-    /// A history is a run of the room, in order, and what the log holds.
+    /// A history must be contiguous, in order, and match the log.
     private func check(_ room: String, _ answer: HistoryResult, since: UInt64?, isReverse: Bool, limit: Int) {
         let list = isReverse ? answer.publications.reversed() : answer.publications
         if list.count > limit { simulation.fail("a history of \(room) has \(list.count) messages, limit \(limit)") }

@@ -13,7 +13,7 @@ extension Simulation {
         let stored = swarm.rooms.filter { !$0.hasPrefix("be:") }
         for _ in 0..<swarm.publishers {
             let (kind, room) = (clientChance.pick(kinds), clientChance.pick(stored))
-            // A room that remembers keys or producers does not end.
+            // A room that remembers idempotency keys or producers is not deleted.
             let isPlain = swarm.isLonely(room) || swarm.mayEnd(room) && clientChance.chance(2, in: 3)
             clients.append(Publisher(self, isPlain ? .plain : kind, room: room))
         }

@@ -21,10 +21,10 @@ final class Subscriber: Client {
     private var phase = Phase.away
     private var isStopped = false
     private var epoch: UInt64 = 0
-    /// The last offset that it has; nil before its first subscription.
+    /// The last offset received; nil before its first subscription.
     private(set) var last: UInt64?
     private var acknowledged: UInt64 = 0
-    /// What a consumer was handed so far, by offset.
+    /// The messages delivered to a consumer so far, by offset.
     private var handed: [UInt64: UInt64] = [:]
     private var lastNode: Int?
     private var asked: (invoked: Instant, isRecovering: Bool) = (.zero, false)
@@ -43,7 +43,7 @@ final class Subscriber: Client {
     }
 
     override func begin() { step() }
-    /// Subscribers stay to the end, but go away no more.
+    /// Subscribers keep running to the end, but stop disconnecting.
     override func windDown() { isStopped = true }
     var isSubscribed: Bool { phase == .subscribed }
 
@@ -71,10 +71,10 @@ final class Subscriber: Client {
         if isConsumer {
             options.ackWindow = window
             options.consumer = Array("c\(number)".utf8)
-            // Where it is by its own account: the cursor may not have been stored before its gateway died.
+            // Resume from the client's own position: the cursor may not have been stored before its gateway died.
             if last != nil {
                 options.recover = Position(epoch: epoch, offset: acknowledged)
-                // A place that it claims is stored like one that it acknowledges, a gap's end included.
+                // A position to resume from is stored like an acknowledgement, even if it is the end of a gap.
                 recordAcknowledge(acknowledged)
             }
         } else if let last, isStored {
@@ -96,7 +96,7 @@ final class Subscriber: Client {
         }
     }
 
-    /// Goes away: with or without a word, or only out of the room.
+    /// Disconnects, cleanly or abruptly, or just unsubscribes.
     private func leave() {
         phase = .away
         guard simulation.clientChance.chance(1, in: 3), let connection, connection.session != nil else {
@@ -143,7 +143,7 @@ final class Subscriber: Client {
         )
     }
 
-    /// Acknowledges everything that it has; the cursor must get there.
+    /// Acknowledges everything received. The cursor must reach the returned offset.
     func acknowledgeAll() -> UInt64? {
         guard isConsumer, phase == .subscribed, let last else { return nil }
         if last > acknowledged { acknowledge(last) }
@@ -163,7 +163,7 @@ final class Subscriber: Client {
 
     private var mayEnd: Bool { simulation.swarm.mayEnd(room.description) }
 
-    // MARK: What comes
+    // MARK: Receiving
 
     override func subscribed(_ command: UInt64, _ result: Result<SubscribeResult, RequestError>) -> UInt64? {
         guard phase == .asking(command) else { return nil }
@@ -188,7 +188,7 @@ final class Subscriber: Client {
                 simulation.sometimes.note(.resumed)
                 if let lastNode, lastNode != connection?.node { simulation.sometimes.note(.resumedElsewhere) }
             }
-            // Any move must have been declared.
+            // Any change of position must be announced as a gap.
             if let gap = answer.gap {
                 set(gap.to, answer.epoch)
             } else if epoch != answer.epoch {
@@ -208,14 +208,14 @@ final class Subscriber: Client {
             simulation.sometimes.note(.cursorResumed)
             if let before, answer.offset < before { simulation.sometimes.note(.redelivered) }
         } else if before == nil {
-            // The place where it began is remembered for it.
+            // The server stores the starting position as the cursor.
             record(cursorRecord(.acknowledge, answer, offset: answer.offset, returned: .distantFuture, .info))
         } else {
             simulation.fail("consumer \(number) of \(room) began anew, it had acknowledged \(acknowledged)")
         }
         let start = answer.gap.map { $0.from - 1 } ?? answer.offset
         if answer.wasRecovering, before == nil || start != acknowledged {
-            // Not what it asked for: so it is what was stored.
+            // This is not the requested position, so it must be the stored cursor.
             if before == nil {
                 record(cursorRecord(.acknowledge, answer, offset: start, returned: .distantFuture, .info))
             }
@@ -226,8 +226,8 @@ final class Subscriber: Client {
         acknowledged = answer.offset
     }
 
-    /// An acknowledgement of an earlier session was stored only after this one had been set back: the cursor may pass
-    /// what this consumer was handed before, and only that.
+    /// An earlier session's acknowledgement was stored after this session had been rewound. The cursor may then skip
+    /// messages, but only those already delivered to this consumer.
     private func passAgain(_ from: UInt64, _ to: UInt64) {
         for offset in from...to {
             guard let message = handed[offset] else { return }
@@ -261,7 +261,7 @@ final class Subscriber: Client {
         if gap.reason == .epoch, !mayEnd {
             simulation.fail("session \(number) at \(before ?? 0) of \(room) was told that its history is over: \(gap)")
         }
-        // After a room has ended, the offsets of the gap are those of its new epoch.
+        // After a room was deleted, the offsets of the gap are those of its new epoch.
         if !isConsumer, gap.reason != .epoch, let before, gap.from != before + 1 {
             simulation.fail("session \(number) at \(before) of \(room) was told of a gap from \(gap.from) to \(gap.to)")
         }
@@ -288,7 +288,7 @@ final class Subscriber: Client {
         guard phase == .subscribed, !isFull else { return }
         note(gap, before: last)
         set(gap.to, epoch)
-        // There is nothing in it to acknowledge.
+        // A gap contains nothing to acknowledge.
         acknowledged = gap.to
     }
 

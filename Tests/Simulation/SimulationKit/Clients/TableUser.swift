@@ -11,7 +11,7 @@ final class TableUser: Client {
     /// The offset of each key's publication. Nil until it is subscribed.
     private(set) var picture: [[UInt8]: UInt64]?
     private var rows: [[UInt8]: UInt64] = [:]
-    /// Of the first page.
+    /// The position of the first page.
     private var position: Position?
     private var isStopped = false
 

@@ -3,15 +3,15 @@ import Hubs
 import Primitives
 import Rooms
 
-/// A member of a room with presence, which comes and goes. It asks once who is there, and then follows the joins and
-/// leaves, as a page does that shows who is online.
+/// A client that repeatedly joins and leaves a room with presence. It fetches the member list once and then follows
+/// joins and leaves, like a page that shows who is online.
 final class Visitor: Client {
     let room: RoomName
     /// The id of its present connection.
     private(set) var name: [UInt8] = []
-    /// Who it believes to be there. Nil until it has the list.
+    /// Its view of the member list. Nil until it has fetched the list.
     private(set) var picture: Set<[UInt8]>?
-    /// Whose joins it has seen without their leaves.
+    /// The members that it has seen join but not leave.
     private(set) var greeted: Set<[UInt8]> = []
     private var isAsking = false
     private var isStopped = false

@@ -2,15 +2,15 @@ import Broker
 import PeerProtocol
 import Primitives
 
-/// A second process of a node, which somebody has started on a copy of its disk. It takes no part before
-/// `ClusterSearch` says so.
+/// A second process of a node, started on a clone of its disk. It stays out of the cluster until `ClusterSearch` admits
+/// it.
 final class Clone {
     let node: SimulatedNode
     let image: DiskImage
     fileprivate let directory: SimulatedDirectory
     fileprivate let process: DuplicateCheck.Process
     fileprivate var search: ClusterSearch
-    /// The lives of the nodes that have accepted it, by index.
+    /// The `life` of each node that has accepted it, by node index.
     fileprivate var links: [Int: UInt32] = [:]
 
     fileprivate init(
@@ -32,9 +32,9 @@ final class Clone {
     }
 }
 
-/// Two processes with one identity, and what the others say to them.
+/// Two processes with one identity, and how their peers respond.
 extension Simulation {
-    /// Copies a disk, or starts a process from the last copy. The original may be running, cut off or down.
+    /// Takes a disk image, or starts a process from the last image. The original may be running, cut off or down.
     func copyDisk() {
         let node = nodes[fragileNode]
         guard let image = node.image else { return takeImage(of: node) }
@@ -98,7 +98,7 @@ extension Simulation {
         clone.search.meet(peer.name, peer.id, theirs)
     }
 
-    /// The copy goes on as the node.
+    /// The clone replaces the original.
     private func takeOver(_ clone: Clone) {
         let node = clone.node
         let linked = nodes.filter { peer in

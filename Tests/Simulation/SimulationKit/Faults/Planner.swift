@@ -3,7 +3,7 @@ import Hubs
 import Primitives
 import Rooms
 
-/// A backend that schedules messages, and cancels some of them at about their time. It repeats nothing and uses no
+/// A backend that schedules messages, and cancels some of them around their due time. It never retries and uses no
 /// idempotency keys, so a message that is published twice is the cluster's fault.
 final class Planner: Client {
     private enum Fate {

@@ -4,7 +4,7 @@ import Glibc
 import Primitives
 import Raft
 
-/// The nemesis: one fault after another, some at the same time, each with its end.
+/// The nemesis: injects temporary faults, which may overlap.
 extension Simulation {
     func scheduleFault() {
         guard !swarm.faults.isEmpty else { return }
@@ -15,7 +15,7 @@ extension Simulation {
         }
     }
 
-    /// Remembers how to end a fault, and ends it after `interval` at the latest.
+    /// Registers how to heal a fault, and heals it after `interval` at the latest.
     private func until(_ interval: Interval, _ heal: @escaping () -> Void) {
         let id = nextHealer
         nextHealer += 1
@@ -26,7 +26,7 @@ extension Simulation {
         }
     }
 
-    /// Ends all faults that are under way.
+    /// Heals all active faults.
     func healEverything() {
         for healer in healers { healer.heal() }
         healers = []
@@ -93,7 +93,7 @@ extension Simulation {
         case .diskFull:
             let node = someNode()
             if !node.isSyncBroken, faultChance.chance(1, in: 2) {
-                // Room that only the sync looks for.
+                // Delayed allocation: only the sync finds the disk full.
                 node.disk.faults.failSyncAfter = Int(faultChance.below(4))
                 node.disk.faults.syncError = ENOSPC
             }
@@ -101,14 +101,14 @@ extension Simulation {
             until(faultChance.milliseconds(100...1200)) { node.disk.faults.capacity = nil }
         case .bitFlip: flipBits()
         case .clockJump:
-            // Before it agrees on its feature level a cluster goes by its owners' clocks.
+            // Until it has raised its feature level, a cluster relies on each owner's clock.
             if swarm.agreesOnTime, latestControl?.featureLevel ?? 1 < 2 { return }
             var node = someNode()
             let hour: Int64 = 3_600_000
             var offset = faultChance.pick([-hour, -1000, 0, 1000, hour])
             let wrong = nodes.filter { $0.wallOffset != 0 && $0 !== node }
             if swarm.agreesOnTime, (wrong.count + 1) * 2 >= swarm.nodes {
-                // One is set right first: two that change at the same moment could be a majority.
+                // Correct one clock first, because two that change at the same moment could form a majority.
                 node = wrong[0]
                 offset = 0
             }
@@ -124,7 +124,7 @@ extension Simulation {
         }
     }
 
-    /// A node leaves and, after a while, stays after all; it may have died in between.
+    /// A node hands over its leaderships as in a drain, and later cancels that unless it has died meanwhile.
     private func resign(_ node: SimulatedNode) {
         guard node.isRunning else { return }
         let led = node.brokers.map(\.leadershipsToHandOver).reduce(0, +)
@@ -151,8 +151,7 @@ extension Simulation {
         restart(node, after: faultChance.chance(1, in: 4) ? .microseconds(100) : faultChance.milliseconds(20...1500))
     }
 
-    /// Cuts everything from one side to the other; connections that stay cut are given up after a while, on both
-    /// sides or only where the silence is noticed.
+    /// Partitions the network between two sets of nodes. Connections that stay cut may time out and be reset.
     private func cutBetween(_ left: [Int], _ right: [Int], both: Bool) {
         for a in left {
             for b in right {
@@ -191,11 +190,11 @@ extension Simulation {
         chosen.removeAll()
     }
 
-    /// Turns some bits on the one disk that may decay.
+    /// Flips some bits on the one disk that may be corrupted.
     private func flipBits() {
         let node = nodes[fragileNode]
-        // What was written last is not yet known to have been durable: damage there looks like a torn tail, and is one
-        // that no log can tell from a lie of the disk.
+        // Spare the newest file. Its last records are not yet known to be durable, so damage there looks like a torn
+        // tail, and no log can distinguish it from a disk that lied about a sync.
         let files = node.disk.files.filter { !$0.hasSuffix("/spare") && !$0.hasSuffix(".tmp") }
         guard let newest = files.last(where: { $0.hasSuffix(".wal") }) else { return }
         let targets = files.filter { $0 != newest && (node.disk.bytes(of: $0)?.isEmpty == false) }
@@ -211,7 +210,7 @@ extension Simulation {
         if faultChance.chance(2, in: 3) { die(node, .kill) }
     }
 
-    /// Makes trouble for a leader just as it has been elected: where Raft's subtle rules matter.
+    /// Disrupts leaders right after their election, when Raft's subtle rules matter.
     private func churn() {
         for node in nodes where node.isRunning && !node.isPaused {
             guard faultChance.chance(1, in: 2) else { continue }
@@ -227,7 +226,7 @@ extension Simulation {
             default: cutBetween(nodes.indices.filter { $0 != node.index }, [node.index], both: true)
             }
         }
-        // And again, while the next one is being found.
+        // Strike again during the next election.
         if faultChance.chance(2, in: 3) {
             after(faultChance.milliseconds(30...400)) { [unowned self] in
                 if isFaultPhase { churn() }

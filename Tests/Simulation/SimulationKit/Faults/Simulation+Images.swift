@@ -11,12 +11,12 @@ struct DiskImage {
     let starts: UInt64
     let history: StartHistory
     let marks: [UInt8]
-    /// The process of that time, and the last record that it had written.
+    /// The node's `life` at that time, and the last record that it had written.
     let life: UInt32
     let written: UInt64
 }
 
-/// Disks that go back in time: everything that their nodes have acknowledged since then is gone.
+/// Disk rollbacks: a node loses everything that it acknowledged after its image was taken.
 extension Simulation {
     func takeImage(of node: SimulatedNode) {
         guard node.isRunning, !node.isInDoubt, !node.isUnaware, let store = node.store else { return }
@@ -36,7 +36,7 @@ extension Simulation {
         let lacking = nodes.filter { $0.image == nil }
         var order = nodes.filter { $0.image != nil && $0.isRunning }
         for node in lacking { takeImage(of: node) }
-        // Older members would not understand what such a node says.
+        // Older members do not understand the messages of a node in doubt.
         guard latestControl?.featureLevel ?? 1 >= 3 else { return }
         faultChance.shuffle(&order)
         var left = faultChance.pick([1, 2, 3])
@@ -46,10 +46,10 @@ extension Simulation {
         }
     }
 
-    /// Each group has to keep a majority that has lost nothing. Otherwise, acknowledged entries may be lost by rights,
-    /// and rooms begin new epochs, and the oracle allows neither.
+    /// Each group has to keep a majority that has lost nothing. Otherwise, acknowledged entries may legitimately be
+    /// lost and rooms begin new epochs, and the oracle allows neither.
     func mayGoBack(_ node: SimulatedNode) -> Bool {
-        // Who has not noticed its own loss yet needs the memory of all others.
+        // A node that has not noticed its rollback yet depends on the watermarks that all its peers store.
         guard !nodes.contains(where: \.isUnaware), let control = latestControl, let table = control.placement,
             let genesis = control.genesis
         else { return false }
@@ -86,7 +86,7 @@ extension Simulation {
         restart(node, after: faultChance.milliseconds(20...1500))
     }
 
-    /// All others have saved a mark of the node that is newer than the image. Without that, nobody can notice a
+    /// All others have saved a watermark of the node that is newer than the image. Without that, nobody can notice a
     /// restore that leaves no sign on the disk.
     private func isKnownBeyond(_ image: DiskImage, _ node: SimulatedNode) -> Bool {
         nodes.allSatisfy { peer in

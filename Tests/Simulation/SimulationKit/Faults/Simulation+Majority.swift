@@ -6,8 +6,8 @@ import Rooms
 extension Simulation {
     private var storedRooms: [String] { Set(swarm.rooms).sorted().filter { !$0.hasPrefix("be:") } }
 
-    /// Adds a publisher for each stored room. Plain ones, because a message that is repeated with its key would be
-    /// published again if the first attempt is among what is lost.
+    /// Adds a publisher for each stored room. They use no idempotency keys, because a retry would be published again if
+    /// the first attempt was lost in the restore.
     func addPlainPublishers(most: Int? = nil) {
         for room in storedRooms {
             let publisher = Publisher(self, .plain, room: room, most: most)

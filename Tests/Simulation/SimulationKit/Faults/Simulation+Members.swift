@@ -4,9 +4,9 @@ import Placement
 import Primitives
 import Raft
 
-/// Nodes that come to the cluster and leave it while it runs.
+/// Nodes that join and leave a running cluster.
 extension Simulation {
-    /// What the control group has decided, as far as anybody has ever heard.
+    /// The newest control state that any node has applied.
     var latestControl: ControlState? {
         for node in nodes where node.isRunning {
             let control = node.brokers[0].control
@@ -15,7 +15,7 @@ extension Simulation {
         return newestControl
     }
 
-    /// What gossip tells: nodes that are alive and have no part in any cluster yet.
+    /// What gossip would report: live nodes that do not belong to a cluster yet.
     var nodesSeen: [ClusterNode] {
         nodes.filter { node in
             node.isSpare && !node.isOutside && !node.isAbandoned && node.isRunning && !node.isPaused
@@ -24,17 +24,17 @@ extension Simulation {
         .map { ClusterNode(id: $0.id, name: "n\($0.id)") }
     }
 
-    /// Most clusters begin with today's programs, the others with those of a former release.
+    /// Most clusters start on the current version, and the rest on an earlier release.
     static func firstLevel(_ seed: UInt64, _ options: SimulationOptions) -> UInt16 {
         let newest = FeatureLevel.newest
         guard !options.changesLog, !options.turnsBack, !options.restoresMajority else { return newest }
-        // What later levels assert would end the process before the checker finds a planted bug.
+        // The assertions of later levels would crash the process before the checker finds a planted bug.
         guard options.planted == nil else { return options.hasLocks ? newest : 1 }
         var chance = Xoshiro256(seed: SplitMix64.mix(~seed))
         return chance.chance(1, in: 4) ? UInt16(chance.pick(1...Int(newest) - 1)) : newest
     }
 
-    /// One node after the other is stopped and starts with today's program.
+    /// Schedules a rolling upgrade to the current version.
     func scheduleUpgrade() {
         guard options.planted == nil else { return }
         let old = nodes.filter { $0.program < FeatureLevel.newest }
@@ -50,7 +50,7 @@ extension Simulation {
         }
     }
 
-    /// All members run today's program, and the cluster uses what they know.
+    /// All members run the current version, and the cluster has raised its feature level.
     var isUpgraded: Bool { latestControl?.featureLevel == FeatureLevel.newest }
 
     /// The next spare node asks to join.
@@ -60,7 +60,7 @@ extension Simulation {
         start(node)
     }
 
-    /// One node more than formed the cluster may go.
+    /// Removes a member, but only if the cluster is larger than when it was formed.
     func leave() {
         guard let control = latestControl else { return }
         let members = control.members.filter { !$0.isLeaving }
@@ -68,7 +68,7 @@ extension Simulation {
         request(.setLeaving(faultChance.pick(members).id, true))
     }
 
-    /// Somebody moves a partition, or changes a weight, by hand.
+    /// An operator moves a partition, changes a weight or rebalances.
     func rearrange() {
         guard let control = latestControl,
             let member = control.members.first.map({ _ in faultChance.pick(control.members) })
@@ -80,7 +80,7 @@ extension Simulation {
         }
     }
 
-    /// An operator asks some node; whatever comes of it.
+    /// Sends an operator's request to a random node, and ignores the reply.
     private func request(_ request: ControlRequest) {
         let able = nodes.filter { $0.isRunning && !$0.isPaused }
         guard !able.isEmpty else { return }
@@ -90,7 +90,7 @@ extension Simulation {
         drain(node)
     }
 
-    /// A node that the control group has removed ends, whether it has heard so or not: nobody talks to it any more.
+    /// Kills a node that the control group has removed. It may never learn of that itself, since its peers refuse it.
     func letGo(_ node: SimulatedNode) -> Bool {
         guard let control = latestControl, control.version > 0 else { return false }
         if control.member(node.id) != nil {
@@ -106,8 +106,8 @@ extension Simulation {
         return true
     }
 
-    /// Changes of members have come to their end: the table is made for everybody who is there to stay, the groups have
-    /// the members that it names, nobody keeps what is not theirs, and who was to leave is gone.
+    /// All membership changes are complete: the placement table covers every remaining member, each group matches the
+    /// table, no node has leftover replicas, and leaving nodes are gone.
     func isPlaced(_ control: ControlState) -> Bool {
         guard let table = control.placement else { return false }
         let staying = control.members.filter { !$0.isLeaving }
@@ -115,7 +115,7 @@ extension Simulation {
         let isPlanned = live.allSatisfy { member in
             control.plannedFor.contains { $0.id == member.id && $0.weight == member.weight }
         }
-        // Who is lost is replaced after a while, when there are enough others for all copies.
+        // A lost node is eventually replaced, if enough nodes remain for all replicas.
         let isReplaced = swarm.broker.replaceAfter < Simulation.longAway && live.count >= control.replicationFactor
         let isPossible = control.plannedFor.allSatisfy { planned in
             live.contains { $0.id == planned.id } || !isReplaced && lost.contains { $0.id == planned.id }
@@ -126,7 +126,7 @@ extension Simulation {
             let group = GroupID(partition: PartitionID(UInt32(row)))
             guard let membership = owner(of: row)?.broker(of: group).raftNode(group)?.membership else { return false }
             if members.contains(where: { isAbandoned($0) && !membership.voters.contains($0) }) {
-                // It waits for a node that will not come, with the voters that it has.
+                // The group keeps its current voters while it waits for a node that will never return.
                 guard !isReplaced, !membership.isJoint else { return false }
                 mustWait = true
                 continue
@@ -146,6 +146,6 @@ extension Simulation {
 
     private func isAbandoned(_ id: NodeID) -> Bool { nodes[Int(id.rawValue) - 1].isAbandoned }
 
-    /// Longer than any run: who is away keeps its place.
+    /// Longer than any run, so that absent nodes are never replaced.
     static let longAway = Interval.seconds(600)
 }

@@ -3,10 +3,10 @@ import LogStorage
 import PeerProtocol
 import Primitives
 
-/// How a process that starts finds its cluster, and learns from others that its disk went back in time. The decisions
-/// are those of `DirectoryVerdict`, `ClusterSearch`, `StartHistory` and `PeerWatermarks`.
+/// How a starting process finds its cluster, and learns from others that its disk was rolled back. The decisions are
+/// those of `DirectoryVerdict`, `ClusterSearch`, `StartHistory` and `PeerWatermarks`.
 extension Simulation {
-    /// The node has opened its log. Its brokers begin when the search says so.
+    /// The node has opened its log. Its brokers start when the search ends.
     func search(_ node: SimulatedNode, _ recovery: Recovery, _ verdict: DirectoryVerdict) {
         let founders = nodes.filter { !$0.isSpare }
         var situation = node.isSpare ? ClusterSearch.Situation.joining : .founding
@@ -68,7 +68,7 @@ extension Simulation {
         begin(node, recovery)
     }
 
-    /// A handshake. These links carry no messages, so each step of the search makes them anew.
+    /// A handshake. These links carry no messages, so each step of the search reconnects them.
     private func introduce(_ node: SimulatedNode, _ search: inout ClusterSearch, to peer: SimulatedNode) {
         search.part(from: peer.id)
         guard peer.isRunning || peer.bootstrap != nil, !peer.isPaused, network.isOpen(node.index, peer.index) else {
@@ -89,9 +89,9 @@ extension Simulation {
         search.meet(peer.name, peer.id, theirs)
     }
 
-    // MARK: Marks
+    // MARK: Watermarks
 
-    /// Tells the node's mark to those who hear it, and saves theirs. Called with every tick.
+    /// Sends the node's watermark to its reachable peers, and saves theirs. Called on every tick.
     func exchangeMarks(_ node: SimulatedNode) {
         guard now >= node.nextMark, let store = node.store else { return }
         node.nextMark = now + DiskWatermark.interval
@@ -105,13 +105,13 @@ extension Simulation {
         if let bytes = node.marks.takeUnsaved(at: now) { node.savedMarks = bytes }
     }
 
-    /// Returns what the peer knows that the node's disk has lost, or nil.
+    /// Describes the loss that the peer's watermark reveals on the node's disk, if any.
     func lack(of node: SimulatedNode, knownBy peer: SimulatedNode) -> String? {
         guard options.planted != .trustOldDisk, let known = peer.marks[node.id] else { return nil }
         return node.history.compare(known).map { "\(DuplicateCheck.wentBack): \($0)" }
     }
 
-    /// A process with brokers that is told that its disk went back in time ends, and starts again in doubt.
+    /// If a node learns of a rollback after its brokers have started, it exits and restarts in doubt.
     func refused(_ node: SimulatedNode, _ reason: String) {
         trace.line(now) { "node \(node.id) is refused: \(reason)" }
         guard reason.hasPrefix(DuplicateCheck.wentBack) else { return }

@@ -12,17 +12,17 @@ struct Swarm {
     /// Nodes that may join later.
     var spares = 0
     var partitions: Int
-    /// Of keys, behind the others.
+    /// Partitions of Redis keys, numbered after the room partitions.
     var keyPartitions = 0
     var allPartitions: Int { partitions + keyPartitions }
-    /// The numbers of shards that nodes take in turn, and change when they restart.
+    /// Shard counts that nodes cycle through, moving to the next on a restart.
     var shards: [Int]
     var replicationFactor: Int
     var namespaces: NamespaceTable
     var rooms: [String]
     var faults: [Fault]
     var operations: [Operation]
-    /// Between two faults.
+    /// The typical time between faults.
     var faultSpacing: Interval
     var faultPhase: Interval
     var tick: Interval
@@ -36,8 +36,7 @@ struct Swarm {
     /// Nodes, partitions and seeds are filled in per node.
     var broker: BrokerSettings
 
-    /// However clocks jump, most of the members' are right at any time: what lives for a while lives as long as it
-    /// should.
+    /// A majority of the clocks is correct at all times, so TTLs are accurate despite clock jumps.
     var agreesOnTime: Bool
 
     init(chance: inout Xoshiro256, options: SimulationOptions) {
@@ -46,7 +45,7 @@ struct Swarm {
         if needsThree { nodes = max(nodes, 3) }
         partitions = chance.pick([1, 1, 1, 2, 2, 4, 8, 16])
         let isSharded = partitions > 1 && chance.chance(1, in: 4)
-        // A copy, so that these draws do not change what else a seed means.
+        // Draw from a copy of the generator, so that the rest of the seed's run is unaffected.
         var aside = chance
         shards = isSharded || aside.chance(1, in: 6) ? (0..<5).map { _ in aside.pick([1, 2, 2, 3, 3, 8, 70]) } : [1]
         replicationFactor = min(nodes, chance.pick([1, 2, 3, 3, 3, 3, 3, 3]))
@@ -59,10 +58,10 @@ struct Swarm {
         if nodes == 1 { faults.removeAll { $0.isBetweenNodes } }
         if replicationFactor < 3 || nodes < 3 { faults.removeAll { $0 == .bitFlip } }
         agreesOnTime = nodes >= 3 && !faults.contains(.leave)
-        // An hour's jump is longer than a key is remembered, and says so; those runs make no promise about keys.
+        // A one-hour jump exceeds the lifetime of idempotency keys, so these runs cannot guarantee deduplication.
         if faults.contains(.clockJump), !agreesOnTime {
             operations.removeAll { $0 == .keyedPublish }
-            // Nor does what an owner tells of as over stay so, once a later one has the time of before.
+            // Also, messages that one owner reported as expired could reappear under an owner whose clock is behind.
             rooms.removeAll { $0.hasPrefix("short:") }
         }
         if !operations.contains(where: { $0.rawValue <= Operation.stampedPublish.rawValue }) {
@@ -83,12 +82,12 @@ struct Swarm {
         // No node may leave between an image and its use.
         if options.turnsBack {
             faults = [.turnBack, .turnBack, .copyDisk, .kill, .pause, .isolate, .split, .slowLink]
-            // Otherwise, the original of a copy would hardly ever be there for long enough.
+            // With other faults, a clone's original would rarely stay up long enough for the clone to be refused.
             if chance.chance(1, in: 4) { faults = [.copyDisk, .slowLink] }
         }
         if options.planted == nil, faults.contains(.join) { spares = chance.pick([1, 1, 2, 3]) }
         faultSpacing = chance.pick([.milliseconds(150), .milliseconds(300), .milliseconds(600)])
-        // A copy of a running node needs 4 s to believe that it is one.
+        // A clone takes 4 s to conclude that its original is running.
         let phases: [UInt64] = options.turnsBack ? [4000, 8000] : [3000, 4000, 6000]
         faultPhase = options.faultPhase ?? .milliseconds(chance.pick(phases))
         tick = chance.pick([.milliseconds(10), .milliseconds(20)])
@@ -111,7 +110,7 @@ struct Swarm {
         broker.parallelSyncs = chance.pick([1, 2, 8])
         broker.transferRate = chance.pick([20_000, 1 << 20, 64 << 20])
         broker.catchUpEntries = chance.pick([0, 4, 64])
-        // What is judged has no time to live; what has one is there to go.
+        // Evict only keys with a TTL. The keys whose histories are checked have none.
         if chance.chance(1, in: 3) {
             let policy: KeyspaceConfiguration.MemoryPolicy = chance.pick([
                 .volatileLRU, .volatileLFU, .volatileRandom, .volatileTTL,
@@ -120,7 +119,7 @@ struct Swarm {
         }
         // With long leases, promises are still open when elections begin.
         broker.leasePromise = .milliseconds(chance.pick([20, 20, 100, 250]))
-        // By their numbers of arguments, all commands are slow, or most writes, or none.
+        // Depending on this argument count, all commands, most writes or no commands count as slow.
         broker.slowElements = chance.pick([2, 3, 20_000, 20_000])
         broker.longApplyBytes = chance.pick([1, 200, 2048])
         broker.pendingBytes = aside.pick([4 << 10, 64 << 20, 64 << 20])
@@ -144,10 +143,10 @@ struct Swarm {
         faultSpacing = .milliseconds(900)
     }
 
-    /// Nothing holds the room but its messages, and time takes them: it can end, and begin again in another epoch.
+    /// Only its expiring messages keep the room alive, so it can be deleted and recreated with a new epoch.
     func mayEnd(_ room: String) -> Bool { room.hasPrefix("short:") }
 
-    /// Such a room is only published to and read, so that it does end.
+    /// Such a room is only published to and read, so that it really gets deleted.
     func isLonely(_ room: String) -> Bool { mayEnd(room) && room.utf8.last! % 2 == 0 }
 
     private static func add<T: Equatable>(_ wanted: [T], to list: inout [T]) {
@@ -219,7 +218,8 @@ struct Swarm {
         settings.degradedAfter = .milliseconds(500)
         settings.hub.requestTimeout = .milliseconds(chance.pick([500, 2000]))
         settings.cursorFlush = .milliseconds(chance.pick([50, 300]))
-        // Each partition's is an entry: many partitions on a slow disk would never all be at rest at once.
+        // Housekeeping writes an entry per partition. If it ran too often, many partitions on a slow disk would never
+        // all be idle together.
         settings.housekeeping = max(.milliseconds(chance.pick([200, 1000])), .milliseconds(50 * UInt64(partitions)))
         settings.rebalanceInterval = .milliseconds(chance.pick([300, 1000]))
         settings.publishWindow = chance.pick([2, 16, 16_384])

@@ -2,9 +2,9 @@ import DequeModule
 import PeerProtocol
 import Primitives
 
-/// The mesh: one TCP connection per pair of nodes. It delivers in order, or it is reset and what was under way is lost.
-/// Of its two lanes each has its own order, and bulk is late.
-/// A cut direction only holds frames back, as lost packets do, until it heals or somebody gives the connection up.
+/// The mesh: one TCP connection per pair of nodes. It delivers in order, or is reset and loses the frames in flight.
+/// Its two lanes are ordered separately, and the bulk lane is slower. A cut direction only delays frames, as packet
+/// loss does, until it heals or either side closes the connection.
 struct Network {
     struct Lane {
         var frames: Deque<(arrival: Instant, bytes: [UInt8], group: GroupID?)> = []
@@ -14,7 +14,7 @@ struct Network {
     struct Direction {
         var live = Lane()
         var bulk = Lane()
-        /// Faults that cut it now.
+        /// The number of active faults that cut this direction.
         var cuts = 0
         var slowness: UInt64 = 1
         /// When the last message arrived.
@@ -28,7 +28,7 @@ struct Network {
             _modify { if lane == .live { yield &live } else { yield &bulk } }
         }
 
-        /// Nothing is under way from here on.
+        /// Resets the direction, with no frames in flight.
         mutating func begin(at now: Instant) {
             for lane in [PeerLane.live, .bulk] {
                 self[lane].frames.removeAll()

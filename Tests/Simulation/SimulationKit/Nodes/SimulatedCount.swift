@@ -29,6 +29,6 @@ final class SimulatedLinkQueue: SharedCount, @unchecked Sendable {
         return bytes
     }
 
-    /// Frames reach the link at once.
+    /// Frames reach the link immediately.
     func add(_ delta: Int) {}
 }

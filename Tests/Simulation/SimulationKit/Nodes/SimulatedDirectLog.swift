@@ -3,8 +3,8 @@ import DiskSimulation
 import LogStorage
 import Primitives
 
-/// The log of a node whose broker writes within a call. It is free now and then, as the real one is when a turn has
-/// only one input.
+/// The log for a broker's synchronous writes. It is only sometimes available, like the real one, which requires a turn
+/// with a single input.
 final class SimulatedDirectLog: DirectLog {
     private unowned let simulation: Simulation
     private unowned let node: SimulatedNode

@@ -20,7 +20,7 @@ final class SimulatedNode {
     let id: NodeID
     let disk = SimulatedDisk()
 
-    /// Raised by every start and every death: events of another life are dropped.
+    /// Incremented at every start and crash, so that events for an earlier process are dropped.
     var life: UInt32 = 0
     /// One per shard; empty while the process is down.
     var brokers: [Broker] = []
@@ -28,19 +28,19 @@ final class SimulatedNode {
     var isPaused = false
     /// What arrived during the pause.
     var deferred: [NodeEvent] = []
-    /// How often the node has started. It knows that from its disk.
+    /// The number of starts, as stored on the node's disk.
     var starts: UInt64 = 0
     var history = StartHistory()
     var hasFounded = false
     var directory = SimulatedDirectory()
-    /// While the process has opened its log, and has no brokers yet.
+    /// Set after the process has opened its log and before it has brokers.
     var bootstrap: (search: ClusterSearch, recovery: Recovery, verdict: DirectoryVerdict)?
-    /// What the process knows about those of other nodes, and what its disk has of that.
+    /// What the process knows about its peers' processes and disks, and the saved part of that.
     var duplicates = DuplicateCheck()
     var marks = PeerWatermarks()
     var savedMarks: [UInt8] = []
     var nextMark = Instant.zero
-    /// The feature level of its program.
+    /// The highest feature level that its binary supports.
     var program = FeatureLevel.newest
     /// The feature level of the cluster, as the node keeps it for its next start.
     var agreedLevel: UInt16 = 1
@@ -48,14 +48,14 @@ final class SimulatedNode {
     var wallOffset: Int64 = 0
     /// The node must stay as it is: liveness runs leave it broken.
     var isAbandoned = false
-    /// It did not form the cluster: it comes later, if at all.
+    /// The node is not a founder, and may join later.
     let isSpare: Bool
     /// It does not belong to the cluster (yet, or any more), and its process does not run.
     var isOutside: Bool
     var hasBelonged = false
     /// What the cluster has agreed on, as the node keeps it for its next start.
     var agreed: AgreedSettings?
-    /// Its file asks for settings that would lose what others rely on.
+    /// Its configuration is outdated, and would lose data if it overrode the agreed settings.
     var hasOldFile = false
 
     /// The client connections of each shard, and its thread.
@@ -79,12 +79,12 @@ final class SimulatedNode {
     var jobs: Deque<Job> = []
     var isWorking = false
     var stalledUntil = Instant.zero
-    /// A sync failed or the power went; cleared by the restart.
+    /// A sync failed or the power failed; cleared by the restart.
     var isSyncBroken = false
 
     // Damage.
     var wasTampered = false
-    /// What the disk may be restored or copied from.
+    /// The image from which the disk may be restored or cloned.
     var image: DiskImage?
     /// The disk was restored, and the node does not know that.
     var isUnaware = false
@@ -131,7 +131,7 @@ final class SimulatedNode {
         return brokers[Int(partition.rawValue) % brokers.count]
     }
 
-    /// Puts an image in the place of the disk. No process may run.
+    /// Replaces the disk with an image. The process must be down.
     func restore(_ image: DiskImage) {
         disk.restore(image.disk)
         (starts, history, savedMarks) = (image.starts, image.history, image.marks)
@@ -147,7 +147,7 @@ final class SimulatedNode {
         settledShards = []
     }
 
-    /// Drops everything that a dead process takes with it.
+    /// Discards the process's in-memory state.
     func die() {
         life += 1
         brokers = []

@@ -4,19 +4,19 @@ import Sessions
 
 /// The client's end of a `SimulatedStream`.
 protocol StreamClient: AnyObject {
-    /// How long it takes to read what has come.
+    /// How long the client waits before it reads.
     var readingPause: Interval { get }
     func receive(_ bytes: [UInt8], from stream: SimulatedStream)
-    /// The connection has nothing more to say.
+    /// The connection has closed.
     func ended(_ stream: SimulatedStream)
 }
 
-/// A connection between a client and a node. The kernels between them hold a bounded number of bytes, and the client
-/// reads when it likes.
+/// A connection between a client and a node. The socket buffers hold a bounded number of bytes, and the client reads at
+/// its own pace.
 ///
 /// The server's end is used from events of its node only, the client's end from those of the client.
 final class SimulatedStream: ByteStreamOutput {
-    /// What the kernels hold, and how much may wait in front of them before the stream is not writable.
+    /// The size of the socket buffers, and how much may queue beyond them before the stream becomes unwritable.
     private static let kernelBytes = 4096
     private static let highWater = 2048
 
@@ -41,7 +41,7 @@ final class SimulatedStream: ByteStreamOutput {
     var bytesNeeded = 1
     var queuedBytes: Int { unsent.count }
     var isFromLoopback: Bool { false }
-    /// Clients that go close both directions at once.
+    /// Simulated clients never half-close.
     var hasEnded: Bool { false }
 
     init(_ simulation: Simulation, _ connection: Connection, _ client: any StreamClient) {
@@ -58,7 +58,7 @@ final class SimulatedStream: ByteStreamOutput {
         if handler == nil { close() }
     }
 
-    /// Bytes of the client arrive.
+    /// Receives bytes from the client.
     func receive(_ bytes: [UInt8]) {
         guard !isClosed, !isFinishing else { return }
         input += bytes
@@ -101,7 +101,7 @@ final class SimulatedStream: ByteStreamOutput {
 
     func flushAtEndOfTurn() { flush() }
 
-    /// The client has taken something out of the kernels.
+    /// The client has read, which frees space in the socket buffers.
     func roomCame() {
         flush()
         guard !isClosed, !isWritable, unsent.count < SimulatedStream.highWater / 2 else { return }
@@ -138,7 +138,7 @@ final class SimulatedStream: ByteStreamOutput {
         last?.closed(reason)
     }
 
-    /// The client has gone, or its process has: the kernel says so.
+    /// The kernel reports that the client has disconnected or died.
     func peerIsGone() { end(.peer) }
 
     // MARK: The client's end
@@ -157,7 +157,7 @@ final class SimulatedStream: ByteStreamOutput {
         }
     }
 
-    /// Bytes of the client are on their way.
+    /// Sends bytes to the server.
     func submit(_ bytes: [UInt8]) {
         simulation.atEdge(of: connection, after: simulation.browserChance.microseconds(20...1500)) { [self] _ in
             receive(bytes)
@@ -192,7 +192,7 @@ final class SimulatedLoop: EdgeLoop, RESPLoop {
     func randomNumber() -> UInt64 { chance.next() }
     func sha1(_ bytes: [UInt8]) -> [UInt8] { SimulatedLoop.digest(bytes) }
 
-    /// Stands for SHA-1 at both ends: the handshake compares twenty bytes.
+    /// Stands in for SHA-1 at both ends: the handshake compares twenty bytes.
     static func digest(_ bytes: [UInt8]) -> [UInt8] {
         var hash: UInt64 = 0
         return (0..<20).map { place in
@@ -203,8 +203,8 @@ final class SimulatedLoop: EdgeLoop, RESPLoop {
 }
 
 extension Simulation {
-    /// An event at the shard that a connection leads to, in the order in which they were asked for; dropped when the
-    /// node's process has ended since.
+    /// Schedules an event on the connection's shard, preserving order. It is dropped if the node's process has exited
+    /// by then.
     func atEdge(of connection: Connection, after delay: Interval, _ body: @escaping (ShardEdges) -> Void) {
         let arrival = connection.arrival(after: delay, now: now)
         queue.push(.node(connection.node, life: connection.life, .edge(shard: connection.shard, body)), at: arrival)

@@ -28,7 +28,7 @@ extension Simulation {
         )
     }
 
-    /// As a link of the mesh chooses it, but that the smallest bulk counts.
+    /// Chooses the lane like a real mesh link, except that even the smallest bulk message uses the bulk lane.
     private func lane(of message: PeerMessage, _ row: Int) -> PeerLane {
         if message.lane(bulkBytes: 1) == .bulk { return .bulk }
         guard let group = message.appendGroup else { return .live }
@@ -64,7 +64,7 @@ extension Simulation {
 
     // MARK: Connections
 
-    /// Tries to connect two nodes, again and again until it works.
+    /// Connects two nodes, retrying until it succeeds.
     func connect(_ a: Int, _ b: Int, after delay: Interval) {
         after(delay) { [unowned self] in
             let pair = network.pair(a, b)
@@ -93,7 +93,7 @@ extension Simulation {
         }
     }
 
-    /// The connection is gone, and every frame on it; each side notices in its own time.
+    /// Drops the connection and its frames in flight. Each side notices after its own delay.
     func drop(_ a: Int, _ b: Int, tellFirst: Interval?, tellSecond: Interval?) {
         let pair = network.pair(a, b)
         guard network.pairs[pair].isConnected else { return }

@@ -11,7 +11,7 @@ import Raft
 import Rooms
 import Sessions
 
-/// A node's life: start, events, death.
+/// A node's lifecycle: startup, events and crashes.
 extension Simulation {
     func wall(_ node: SimulatedNode) -> UInt64 {
         let milliseconds = Int64(1_700_000_000_000) + Int64(now.nanoseconds / 1_000_000) + node.wallOffset
@@ -117,7 +117,7 @@ extension Simulation {
         drain(node)
     }
 
-    /// One node at a time may have an old file, once the cluster has agreed on its settings.
+    /// One node at a time may have an outdated configuration, once the cluster has agreed on its settings.
     private func chooseFile(of node: SimulatedNode) {
         node.hasOldFile = false
         guard swarm.nodes > 2, node.agreed != nil, !nodes.contains(where: \.hasOldFile) else { return }
@@ -186,12 +186,12 @@ extension Simulation {
         }
     }
 
-    // MARK: Death
+    // MARK: Crashes
 
     enum Death {
         /// `kill -9`: the operating system keeps what was written.
         case kill
-        /// What was not synced is lost, wholly, in part or torn.
+        /// Unsynced writes may be lost, partly lost or torn.
         case powerCut
     }
 
@@ -223,7 +223,7 @@ extension Simulation {
         }
     }
 
-    /// What only the broker's own counters show.
+    /// Records the coverage events that show only in the node's own counters.
     func noteCounters(_ node: SimulatedNode) {
         for edge in node.edges {
             sometimes.note(.sessionPaused, Int(edge.browsers.metrics.pauses))

@@ -48,7 +48,7 @@ extension Simulation {
 
     // MARK: The writer
 
-    /// Writes whatever has gathered while the last sync was under way.
+    /// Writes the appends that queued up during the last sync.
     func pumpWriter(_ node: SimulatedNode) {
         guard node.isRunning, !node.isWriting, !node.appends.isEmpty, let store = node.store else { return }
         var batch: [SimulatedNode.Append] = []
@@ -78,7 +78,7 @@ extension Simulation {
         schedule(node, .synced, after: diskDelay(node))
     }
 
-    /// What waits is tried again, until there is room.
+    /// Retries the queued appends until there is space.
     private func diskIsFull(_ node: SimulatedNode) {
         sometimes.note(.diskFull)
         trace.line(now) { "node \(node.id): disk full" }
@@ -120,7 +120,7 @@ extension Simulation {
         }
     }
 
-    /// The log says that it cannot go on: the process ends, as the real one does.
+    /// After a fatal storage error, the process exits, as a real one does.
     private func storageFailed(_ error: StorageError, _ node: SimulatedNode, _ doing: String) {
         trace.line(now) { "node \(node.id): \(doing): \(error)" }
         switch error {
@@ -130,7 +130,7 @@ extension Simulation {
                 return fail("node \(node.id), \(doing): \(error), and nobody broke the disk")
             }
             sometimes.note(.diedInStorage)
-            // Not from within the node's own event.
+            // Defer the crash until the node's current event has been handled.
             let life = node.life
             node.isPaused = true
             after(.microseconds(1)) { [unowned self] in
@@ -236,7 +236,7 @@ extension Simulation {
                 broker.onDiscarded(group: group, succeeded: true)
             } catch {
                 switch error {
-                // Nothing of it was ever written here.
+                // The group was never written to this disk.
                 case .unknownGroup: broker.onDiscarded(group: group, succeeded: true)
                 case .full: broker.onDiscarded(group: group, succeeded: false)
                 default: storageFailed(error, node, "discard")
