@@ -1,4 +1,4 @@
-/// One argument of a command. It consists of bytes, but can also be written as a text or a number.
+/// One argument of a command: bytes, which can also be given as a string or a number.
 package struct RESPArgument: Equatable, Sendable, ExpressibleByStringLiteral {
     package let bytes: ArraySlice<UInt8>
 

@@ -1,4 +1,4 @@
-/// Limits of what a server may send.
+/// Limits on what a server may send.
 package struct RESPReplyLimits: Sendable {
     /// The size of a string in bytes. Redis's own `proto-max-bulk-len` is 512 MiB.
     package var bulk = 64 << 20
@@ -46,7 +46,7 @@ package struct RESPReplyParser: Sendable {
     package init(limits: RESPReplyLimits = RESPReplyLimits()) { self.limits = limits }
 
     /// Returns the next complete reply or push, beginning at `position`, or nil if more bytes are needed. Moves
-    /// `position` behind everything that was read. The bytes before it are no longer needed.
+    /// `position` past everything that was read. The bytes before it are no longer needed.
     package mutating func next(
         _ bytes: UnsafeRawBufferPointer,
         from position: inout Int

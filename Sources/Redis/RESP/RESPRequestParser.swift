@@ -1,6 +1,6 @@
 import Primitives
 
-/// Limits of what a client may send. The names in brackets are those of `CONFIG`.
+/// Limits on what a client may send. The names in parentheses are those that `CONFIG` uses.
 package struct RESPLimits: Sendable {
     /// The size of one argument in bytes (`proto-max-bulk-len`).
     package var bulk = 64 << 20

@@ -44,7 +44,7 @@ package enum RESPValue: Equatable, Sendable {
         }
     }
 
-    /// The value of a number, or of a text that is a number.
+    /// The value of an integer, or of a string that holds one.
     package var number: Int64? {
         if case .integer(let number) = self { return number }
         return text.flatMap { Int64($0) }

@@ -1,6 +1,6 @@
 import Primitives
 
-/// Appends replies in RESP2 or RESP3, depending on what the connection has chosen by HELLO.
+/// Appends replies in RESP2 or RESP3, whichever the connection has negotiated with HELLO.
 ///
 /// Types that RESP2 does not have are written as Redis writes them there: a map as a flat array, a set as an array, a
 /// double as a bulk string, a boolean as 0 or 1, and a push as an array.
@@ -44,7 +44,7 @@ package struct RESPWriter: Sendable {
     }
 
     package mutating func integer(_ value: some FixedWidthInteger) { integer(Int64(value)) }
-    // The generic conversion is not specialized for other modules.
+    // A concrete overload, because the generic one is not specialized across modules.
     package mutating func integer(_ value: Int) { integer(Int64(value)) }
     package mutating func integer(_ value: Int64) { line(UInt8(ascii: ":"), value) }
 
@@ -134,11 +134,11 @@ package struct RESPWriter: Sendable {
         if isRESP3 { raw(value ? "#t\r\n" : "#f\r\n") } else { raw(value ? ":1\r\n" : ":0\r\n") }
     }
 
-    /// Writes a double in RESP3, and a bulk string in RESP2. The text is `inf`, `-inf`, or the shortest one that gives
-    /// the same number when it is read.
+    /// Writes a double in RESP3, and a bulk string in RESP2. The text is `inf`, `-inf`, or the shortest form that
+    /// round-trips.
     package mutating func double(_ value: Double) { double(text: Decimal.text(of: value)) }
 
-    /// Writes a double whose text has a form of its own.
+    /// Writes a double that is already formatted.
     package mutating func double(text: String) {
         if isRESP3 {
             bytes.append(UInt8(ascii: ","))
@@ -180,7 +180,7 @@ package struct RESPWriter: Sendable {
     package mutating func raw(_ content: [UInt8]) { bytes.append(contentsOf: content) }
     package mutating func raw(_ content: ArraySlice<UInt8>) { bytes.append(contentsOf: content) }
 
-    /// The line is appended as a whole, because each change of the array has a cost.
+    /// Appends the line in one piece, because every mutation of the array has a fixed cost.
     private mutating func line(_ kind: UInt8, _ value: Int64) {
         withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 24) { text in
             let start = Decimal.write(value, before: RESPWriter.endLine(text, 24), in: text) - 1

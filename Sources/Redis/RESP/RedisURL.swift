@@ -1,4 +1,4 @@
-/// The address of a Redis server, with credentials: `redis://[[user]:password@]host[:port][/database][?name=value&…]`.
+/// The URL of a Redis server, with credentials: `redis://[[user]:password@]host[:port][/database][?name=value&…]`.
 /// Source: the provisional URI schemes `redis` and `rediss` at IANA, as redis-py's `from_url` reads them.
 package struct RedisURL: Equatable, Sendable {
     package var host = "localhost"
@@ -20,7 +20,7 @@ package struct RedisURL: Equatable, Sendable {
 
     package init() {}
 
-    /// Why a text is not a valid URL. The reason never repeats the text, which may contain a password.
+    /// Why a string is not a valid URL. The reason never quotes the string, which may contain a password.
     package struct Malformed: Error, Equatable, Sendable {
         package let reason: String
     }
@@ -60,7 +60,7 @@ package struct RedisURL: Equatable, Sendable {
 
     private static func number(_ text: some StringProtocol) throws(Malformed) -> Int {
         guard let number = Int(text), (0...65535).contains(number), text.allSatisfy(\.isNumber) else {
-            throw Malformed(reason: "has a database that is no number")
+            throw Malformed(reason: "has a database that is not a number")
         }
         return number
     }
@@ -107,7 +107,7 @@ package struct RedisURL: Equatable, Sendable {
         }
         if let number {
             guard let value = Int(number), (1...65535).contains(value) else {
-                throw Malformed(reason: "has a port that is not 1...65535")
+                throw Malformed(reason: "has a port outside 1...65535")
             }
             port = value
         }
@@ -123,7 +123,7 @@ package struct RedisURL: Equatable, Sendable {
                 continue
             }
             guard let high = rest.popFirst().flatMap(nibble), let low = rest.popFirst().flatMap(nibble) else {
-                throw Malformed(reason: "has a % that begins no escape")
+                throw Malformed(reason: "has an invalid % escape")
             }
             bytes.append(high << 4 | low)
         }

@@ -2,8 +2,8 @@ import Hubs
 import Keys
 import Primitives
 
-/// The server that the clients of one listener see: which commands it has, which keys it answers, and whose replica it
-/// is.
+/// The server that one listener presents to its clients: which commands it has, which keys it serves, and whose replica
+/// it is.
 struct ListenerRole {
     /// Where a command on keys has to go.
     enum Place {
@@ -26,7 +26,7 @@ struct ListenerRole {
 
     var kind: RESPListenerKind { listener.listenerRole }
 
-    /// As HELLO and INFO name it.
+    /// The mode that HELLO and INFO report.
     var mode: String {
         switch kind {
         case .standalone, .replica: "standalone"
@@ -37,7 +37,7 @@ struct ListenerRole {
 
     // MARK: Commands
 
-    /// Returns true if the command exists on this face.
+    /// Returns true if the command exists on this listener.
     @inline(__always)
     func shows(_ row: Int) -> Bool {
         shard.table.rows[row].traits.contains(kind == .sentinel ? .onSentinel : .offSentinel)
@@ -46,7 +46,7 @@ struct ListenerRole {
     /// True if clients must not write here. Scripts run, but the writes in them are refused.
     var isReadOnly: Bool { kind == .replica }
 
-    /// Returns why this face, or the cluster's feature level, does not allow the command.
+    /// Returns why this listener, or the cluster's feature level, does not allow the command.
     func refusal(of command: ParsedCommand) -> String? {
         let row = shard.table.rows[command.row]
         if row.flags.contains(.write), isReadOnly { return ListenerRole.readOnly }
@@ -54,16 +54,16 @@ struct ListenerRole {
         return shard.table.commands[command.row].refusal(command.arguments, clusterLevel: shard.broker.featureLevel)
     }
 
-    // MARK: Where keys are
+    // MARK: Routing
 
     var keyPartitions: Int { shard.broker.keyPartitions }
 
-    /// False if all commands on keys go to the first partition, so that nobody has to look at their keys.
+    /// False if all key commands go to the first partition, so that their keys need not be hashed.
     @inline(__always) var spreadsKeys: Bool { kind == .cluster || keyPartitions > 1 }
 
     func partition(ofSlot slot: UInt32) -> Int { KeyShare.partition(ofSlot: slot, keyPartitions) }
 
-    /// Finds the place of a command with one key, such as GET, without copying its arguments.
+    /// Routes a command. For one with a single key, such as GET, the arguments are not copied.
     func place(of command: ParsedCommand, readsReplicas: Bool) -> Place {
         let row = shard.table.rows[command.row]
         guard row.hasOneKey else { return place(command.row, command.arguments, readsReplicas: readsReplicas) }
@@ -87,7 +87,7 @@ struct ListenerRole {
         return place(of: slot, mayReadReplica: readsReplicas && table.rows[row].flags.contains(.readonly))
     }
 
-    /// On the cluster face, a client is redirected unless this node answers the slot.
+    /// On the cluster listener, a client is redirected unless this node serves the slot.
     func place(of slot: UInt32, mayReadReplica: Bool) -> Place {
         let home = partition(ofSlot: slot)
         let here = Place.partition(home, slot: slot)
@@ -101,27 +101,27 @@ struct ListenerRole {
         return .refused("MOVED \(slot) \(node.host):\(node.clusterPort)")
     }
 
-    /// The key partitions that commands about all keys ask. On the cluster face, these are the partitions that this
-    /// node owns, or, if clients see it as a replica, those that its master owns.
+    /// The key partitions that commands on the whole keyspace go to. On the cluster listener, these are the partitions
+    /// that this node owns, or, if clients see it as a replica, those that its master owns.
     var partitions: [Int] {
         guard let topology = redirectingTopology else { return Array(0..<keyPartitions) }
         return topology.owned(by: topology.master(of: topology.me) ?? topology.me).filter { $0 < keyPartitions }
     }
 
-    /// Nil if this node answers all keys.
+    /// Nil if this node serves all keys.
     private var redirectingTopology: RESPTopology? {
         kind == .cluster && !listener.proxiesKeys ? shard.node.topology : nil
     }
 
     // MARK: Replication
 
-    /// The master of this node, as clients of this face see it, and its port. Nil if this node is a master.
+    /// The master of this node, as clients of this listener see it, and its port. Nil if this node is a master.
     var master: (node: RESPTopology.Node, port: Int)? {
         guard let topology = shard.node.topology else { return nil }
         switch kind {
         case .cluster: return topology.node(topology.master(of: topology.me)).map { ($0, $0.clusterPort) }
         case .replica:
-            // While nobody owns the keys, this is still no master.
+            // Even while the keys have no owner, this listener must not claim to be a master.
             guard var master = shard.node.lastMaster else { return nil }
             if topology.master == nil { master.isAlive = false }
             return (master, master.port)

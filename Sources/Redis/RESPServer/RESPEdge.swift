@@ -5,9 +5,10 @@ import Keys
 import Primitives
 import Rooms
 
-/// The shim of one shard: its connections, and what the broker has for them. Confined to the shard's loop.
+/// One shard of the RESP server: its connections, and the routing of the broker's directives to them. Confined to the
+/// shard's loop.
 ///
-/// The shim calls `RESPLoop.needsSettling` after it has called the broker. The driver then settles the broker in the
+/// The edge calls `RESPLoop.needsSettling` after it has called the broker. The driver then settles the broker in the
 /// same turn, and passes its directives to `handle`. Output is gathered during a turn. At the end of the turn, it is
 /// written and flushed once for each connection.
 package final class RESPEdge: @unchecked Sendable {
@@ -17,15 +18,15 @@ package final class RESPEdge: @unchecked Sendable {
     let table = CommandRegistry.all
 
     package internal(set) var metrics = RESPMetrics()
-    /// True while new clients are refused because the node drains.
+    /// True while new clients are refused because the node is draining.
     package private(set) var isDraining = false
-    /// True if no connections are accepted because the node stops.
+    /// True if no connections are accepted because the node is stopping.
     package private(set) var isStopping = false
     package internal(set) var settings: RESPSettings
     private(set) var users: UserTable
     /// The blocked commands of the clients that the last change of users has closed.
     private(set) var ticketsOfRemovedUsers: [KeyTicket] = []
-    /// The arguments that tell a script the sizes that channels take. Empty if there are no limits.
+    /// The arguments that pass the channels' message size limits to a script. Empty if there are no limits.
     let scriptLimits: [[UInt8]]
 
     private(set) var now: Instant
@@ -43,7 +44,7 @@ package final class RESPEdge: @unchecked Sendable {
     private(set) var pause: RESPNode.Pause?
     /// Connections to close after the current input, because one of their methods may be on the stack.
     private var closing: [RESPConnection] = []
-    /// The connections that a drain has not told to go yet, newest first, and those that were told and are still busy.
+    /// The connections that a drain has not selected yet, newest first, and the selected ones that are still busy.
     private var staying: [RESPConnection] = []
     private var leaving: [RESPConnection] = []
     private var nextSweep = Instant.zero
@@ -61,16 +62,16 @@ package final class RESPEdge: @unchecked Sendable {
     private(set) var shardCount = 1
 
     var budget: FlightBudget
-    /// The size of the units and publishes in flight of all connections of this shard.
+    /// The size of the batches and publishes in flight of all connections of this shard.
     package var bytesUnderWay: Int { budget.bytes }
 
-    /// Connections whose unit waits for room and that have nothing else in flight, oldest first.
+    /// Connections whose batch waits for capacity and that have nothing else in flight, oldest first.
     private var awaitingRoom: Deque<RESPConnection> = []
-    /// Connections with long work. One of them takes a step at each tick.
+    /// Connections with a long-running operation. One of them advances at each tick.
     private var awaitingTick: Deque<RESPConnection> = []
 
     // Output.
-    /// The form of a lane is its version of the protocol.
+    /// Each session's form is its RESP version.
     var delivery = Delivery<PushFrame>()
     var channels: ContiguousArray<Channel?> = []
     var patterns = PatternTable()
@@ -97,7 +98,7 @@ package final class RESPEdge: @unchecked Sendable {
         wall = loop.wall
         metrics.commands = Array(repeating: RESPMetrics.CommandCount(), count: table.commands.count)
         node.join(self)
-        // Later changes are told to the shard.
+        // Read again after joining, so that no change is missed. The node pushes later changes to the shard.
         users = node.users
     }
 
@@ -110,7 +111,7 @@ package final class RESPEdge: @unchecked Sendable {
 
     // MARK: Connections
 
-    /// Takes a new connection of the listener. Returns nil to close it without an answer.
+    /// Accepts a new connection. Returns nil if it is to be closed.
     ///
     /// - Parameters:
     ///   - address: the client's address, for `CLIENT LIST`.
@@ -126,7 +127,7 @@ package final class RESPEdge: @unchecked Sendable {
         guard !isStopping else { return nil }
         if isDraining {
             metrics.rejectedConnections += 1
-            // Clients try again after LOADING, but not after other errors.
+            // Clients retry after LOADING, but not after other errors.
             stream.write(Array("-LOADING this node is draining, connect to another one\r\n".utf8))
             stream.flush()
             return nil
@@ -173,7 +174,7 @@ package final class RESPEdge: @unchecked Sendable {
         if connection.client.has(.monitor) { leaveMonitors(connection) }
     }
 
-    /// Returns the connection of a session. Nil if the session has ended or does not belong to the shim.
+    /// Returns the connection of a session. Nil if the session has ended or does not belong to the RESP server.
     func connection(of session: SessionID) -> RESPConnection? {
         guard Int(session.slot) < sessions.count, let found = sessions[Int(session.slot)], found.session == session
         else { return nil }
@@ -218,7 +219,7 @@ package final class RESPEdge: @unchecked Sendable {
     func usersChanged(_ changes: [UserTable.Change], revision: UInt64) {
         readClocks()
         users.apply(changes, revision: revision)
-        // Nearly all clients keep their users.
+        // Usually only a few clients are affected.
         let others = clients.values.filter { users[$0.client.user.name] !== $0.client.user }
         ticketsOfRemovedUsers = others.filter { users[$0.client.user.name] == nil }.compactMap(\.pipeline.ticket)
         for connection in others.sorted(by: { $0.id < $1.id }) { connection.follow(users) }
@@ -265,7 +266,7 @@ package final class RESPEdge: @unchecked Sendable {
         metrics.blocked -= count - paused.count
     }
 
-    // MARK: Input's end
+    // MARK: After input
 
     /// Called after every call of the broker, which must be settled in this turn.
     func calledBroker() { loop.needsSettling() }
@@ -297,7 +298,7 @@ package final class RESPEdge: @unchecked Sendable {
 
     // MARK: Directives
 
-    /// Carries out the broker's directives for the shim's connections.
+    /// Carries out the broker's directives for the RESP server's connections.
     package func handle(_ directives: [EdgeDirective]) {
         readClocks()
         for directive in directives { handle(directive) }
@@ -314,7 +315,7 @@ package final class RESPEdge: @unchecked Sendable {
             if case .success(let subscription) = result { note(subscription.room, room) }
             guard let connection = connection(of: token.session) else { return }
             connection.subscribed(token.command, room, result)
-            // Only a renewed subscription has any: what came since the former one ended.
+            // Only a renewed subscription has publications: those since the previous one ended.
             guard case .success(let subscription) = result else { return }
             for publication in subscription.publications { deliver(publication, subscription.room, to: connection) }
         case .patternSubscribed(let token, let pattern):
@@ -356,7 +357,7 @@ package final class RESPEdge: @unchecked Sendable {
         staying = []
     }
 
-    /// Tells up to `count` more connections to go, and returns how many. Each closes when it has its replies.
+    /// Selects up to `count` more connections to close, and returns how many. Each closes once it has its replies.
     package func move(_ count: Int) -> Int {
         readClocks()
         var told = 0

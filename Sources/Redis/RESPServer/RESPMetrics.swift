@@ -1,7 +1,7 @@
 import Keys
 import Primitives
 
-/// Counts of one shard of the shim since start. A plain value: the admin gets a copy.
+/// The counters of one shard of the RESP server since startup. A plain value, so the admin API gets a copy.
 package struct RESPMetrics: Sendable {
     /// What a connection is used for.
     package enum Use: Int, CaseIterable, Sendable {
@@ -15,7 +15,8 @@ package struct RESPMetrics: Sendable {
 
     package struct CommandCount: Sendable {
         package var calls: UInt64 = 0
-        /// The time from dispatch to reply, including the wait for the log. Commands of one unit share its time evenly.
+        /// The time from dispatch to reply, including the wait for the log. Commands of one batch share its time
+        /// evenly.
         package var microseconds: UInt64 = 0
         /// Refused before they ran.
         package var rejected: UInt64 = 0
@@ -34,13 +35,13 @@ package struct RESPMetrics: Sendable {
 
     /// Current connections.
     package var connections = 0
-    /// Of them, those with a subscription.
+    /// Connections with a subscription.
     package var subscribers = 0
-    /// Of them, those that wait for a key or for the end of CLIENT PAUSE.
+    /// Connections that are waiting for a key or for the end of CLIENT PAUSE.
     package var blocked = 0
-    /// Of them, those with CLIENT TRACKING.
+    /// Connections with CLIENT TRACKING.
     package var trackers = 0
-    /// Keys that they have read, pairs of a key and a client, and prefixes.
+    /// The numbers of tracked keys, of key-client pairs, and of prefixes.
     package var trackedKeys = 0
     package var trackedItems = 0
     package var trackedPrefixes = 0
@@ -48,7 +49,7 @@ package struct RESPMetrics: Sendable {
     package var rejectedConnections: UInt64 = 0
     /// By `RESPRefusal`.
     package var refusals = [UInt64](repeating: 0, count: RESPRefusal.allCases.count)
-    /// Connections that a drain closed when they were idle, and those that it cut off when its time was over.
+    /// Connections that a drain closed when they were idle, and those that it cut off at its deadline.
     package var moved: UInt64 = 0
     package var cut: UInt64 = 0
     package var commandsTotal: UInt64 = 0
@@ -68,7 +69,7 @@ package struct RESPMetrics: Sendable {
     package var slowSubscribers: UInt64 = 0
     package var queryBufferOverflows: UInt64 = 0
     package var protocolErrors: UInt64 = 0
-    /// Times that PSUBSCRIBE was refused because the shard had too many different patterns.
+    /// Times that PSUBSCRIBE was refused because the shard had too many distinct patterns.
     package var patternsRefused: UInt64 = 0
     package var bytesIn: UInt64 = 0
     package var bytesOut: UInt64 = 0

@@ -1,8 +1,9 @@
 import Locks
 import Primitives
 
-/// What all shards of a node's shim share: settings, the topology, client ids, SLOWLOG, and the number of subscribers
-/// of each channel. It is behind a lock and seldom used. Shards keep copies of what they need for every command.
+/// What all shards of a node's RESP server share: settings, the topology, client ids, SLOWLOG, and the number of
+/// subscribers of each channel. It is behind a lock and seldom used. Shards keep copies of what they need for every
+/// command.
 package final class RESPNode: Sendable {
     struct State {
         var settings: RESPSettings
@@ -88,7 +89,7 @@ package final class RESPNode: Sendable {
         }
     }
 
-    /// Like `gather`, but every shard, `origin` too, first does what it has been told so far.
+    /// Like `gather`, but every shard, including `origin`, first applies the changes already queued for it.
     func gatherAfterChanges<Answer: Sendable>(
         from origin: RESPEdge,
         _ query: @escaping @Sendable (RESPEdge) -> Answer,
@@ -121,7 +122,7 @@ package final class RESPNode: Sendable {
 
     package var settings: RESPSettings { state.withLock { $0.settings } }
 
-    /// Changes the settings. They apply to `origin` at once, and to the other shards soon after.
+    /// Changes the settings. They apply to `origin` immediately, and to the other shards soon after.
     func change(from origin: RESPEdge, _ body: (inout RESPSettings) -> Void) {
         let (settings, shards) = state.withLock { state in
             body(&state.settings)
@@ -174,7 +175,7 @@ package final class RESPNode: Sendable {
 
     // MARK: Saving
 
-    /// Saves this node's copies of the keys; `done` is called on the loop of `origin`.
+    /// Saves this node's replicas of the key partitions; `done` is called on the loop of `origin`.
     func save(from origin: RESPEdge, waitsForEnd: Bool, _ done: @escaping (RESPSaveOutcome) -> Void) {
         let answer = Answers<RESPSaveOutcome>(count: 1) { done($0[0]) }
         actions.save(waitsForEnd) { outcome in origin.loop.execute { answer.add(0, outcome) } }
@@ -197,7 +198,7 @@ package final class RESPNode: Sendable {
 
     var pause: Pause? { state.withLock { $0.pause } }
 
-    /// If there is a pause already, the later end and the stricter kind count, as in Redis.
+    /// If a pause is already active, the later end and the stricter mode win, as in Redis.
     func pause(_ pause: Pause?, at now: Instant) {
         let shards = state.withLock { state in
             if let pause, let known = state.pause, known.until > now {
@@ -210,7 +211,7 @@ package final class RESPNode: Sendable {
         for shard in shards { shard.loop.execute { shard.pauseChanged(self.pause) } }
     }
 
-    /// Tells the shards whether there are monitors, so that they only look for them then.
+    /// Notifies the shards whether any monitor exists, so that commands pay nothing for MONITOR otherwise.
     func monitorsChanged(by change: Int) {
         let shards = state.withLock { state in
             state.monitors += change
@@ -223,11 +224,11 @@ package final class RESPNode: Sendable {
 
     var users: UserTable { state.withLock { $0.users } }
 
-    /// Takes what has changed in the cluster's table of users. Called on one thread.
+    /// Applies changes to the cluster's users. Always called on the same thread.
     package func setUsers(_ changes: [RESPUserChange], revision: UInt64) {
         guard revision > users.revision else { return }
         let changes = made(changes)
-        // Each shard has a table of its own, so that a change need not copy all users.
+        // Each shard has its own registry, so that a change need not copy all users.
         let shards = state.withLock { state in
             state.users.apply(changes, revision: revision)
             return state.shards
@@ -235,7 +236,7 @@ package final class RESPNode: Sendable {
         for shard in shards { shard.loop.execute { shard.usersChanged(changes, revision: revision) } }
     }
 
-    /// Users whose rules are the same stay the same.
+    /// A user whose rules are unchanged keeps its identity, because shards detect changes with `===`.
     private func made(_ changes: [RESPUserChange]) -> [UserTable.Change] {
         let users = users
         return changes.map { change in
@@ -312,6 +313,6 @@ package final class RESPNode: Sendable {
         state.withLock { $0.subscribers[Subscriptions.Kind(kind).rawValue][name] ?? 0 }
     }
 
-    /// The number of different names with a subscriber on this node.
+    /// The number of distinct names with a subscriber on this node.
     func nameCount(_ kind: Subscriptions.Kind) -> Int { state.withLock { $0.subscribers[kind.rawValue].count } }
 }

@@ -1,5 +1,4 @@
-/// Why a Redis client was turned away, or its connection was closed. Ordinary ends, such as those of a drain, are none
-/// of these.
+/// Why a Redis client was refused or disconnected. Normal closes, such as those of a drain, do not count.
 package enum RESPRefusal: Int, CaseIterable, Sendable {
     /// Its password is wrong, or it has not logged in.
     case credentials
@@ -9,14 +8,14 @@ package enum RESPRefusal: Int, CaseIterable, Sendable {
     case limit
     /// It reads too slowly.
     case slow
-    /// It breaks the protocol, or sends too much at once.
+    /// It violates the protocol, or overflows the query buffer.
     case request
 }
 
 extension RESPEdge {
-    /// Counts a client that is turned away, and tells the operator.
+    /// Counts and logs a refusal.
     ///
-    /// - Parameter text: who the client is, and why. Not called if nobody is told.
+    /// - Parameter text: describes the client and the reason. Only called if the refusal is logged.
     func note(_ refusal: RESPRefusal, _ text: () -> String) {
         metrics.refusals[refusal.rawValue] &+= 1
         node.actions.refused?(refusal, text)
@@ -31,21 +30,21 @@ extension RESPConnection {
         }
     }
 
-    /// Clients choose these bytes, and must not begin a line of the log with them.
+    /// Quotes bytes that a client has supplied, to prevent log injection.
     static func shown(_ bytes: [UInt8]) -> String { quoted(Array(bytes.prefix(128))) }
 
     func noteSlowReading() {
         if isSubscriber { shard.metrics.slowSubscribers += 1 } else { shard.metrics.slowNormal += 1 }
-        note(.slow, "it reads too slowly for resp.\(isSubscriber ? "subscriber_buffer" : "output_buffer")")
+        note(.slow, "reads too slowly and exceeded resp.\(isSubscriber ? "subscriber_buffer" : "output_buffer")")
     }
 
     func noteOverflow() {
         shard.metrics.queryBufferOverflows += 1
-        note(.request, "it has sent more than resp.query_buffer at once")
+        note(.request, "input exceeded resp.query_buffer")
     }
 
     func noteBreach(_ text: String?) {
         shard.metrics.protocolErrors += 1
-        note(.request, text.map { RESPConnection.shown(Array($0.utf8)) } ?? "it does not speak Redis's protocol")
+        note(.request, text.map { RESPConnection.shown(Array($0.utf8)) } ?? "not speaking the Redis protocol")
     }
 }

@@ -4,7 +4,7 @@ import Primitives
 import RESP
 import Rooms
 
-/// The kind of Redis server that a listener plays.
+/// The kind of Redis server that a listener emulates.
 package enum RESPListenerKind: UInt8, Sendable {
     /// One server with one keyspace. The node forwards commands on keys that it does not own.
     case standalone
@@ -12,16 +12,17 @@ package enum RESPListenerKind: UInt8, Sendable {
     case cluster
     /// Redis Sentinel, which tells clients where the master is.
     case sentinel
-    /// A replica of the standalone server, for clients that Sentinels send to one. It refuses writes on every node,
-    /// also on the one whose standalone face is the master.
+    /// A replica of the standalone server, for clients that a Sentinel sends to a replica. It refuses writes on every
+    /// node, even on the one whose standalone listener is the master.
     case replica
 }
 
-/// A port of the shim.
+/// The settings of one Redis listener.
 package struct RESPListenerSettings: Sendable {
     package var listenerRole: RESPListenerKind
     package var port: Int
-    /// On the cluster face, answers commands on other nodes' keys too, instead of redirecting the client with MOVED.
+    /// On the cluster listener, answers commands on other nodes' keys too, instead of redirecting the client with
+    /// MOVED.
     package var proxiesKeys: Bool
     /// The server address in `CLIENT LIST`.
     package var address: String
@@ -34,25 +35,25 @@ package struct RESPListenerSettings: Sendable {
     }
 }
 
-/// Settings of the shim in one node, including those that `CONFIG` can change. The defaults are Redis's, except where
-/// Redis has no limit.
+/// Settings of the RESP server in one node, including those that `CONFIG` can change. The defaults are Redis's, except
+/// where Redis has no limit.
 package struct RESPSettings: Sendable {
-    // MARK: Who may do what
+    // MARK: Access control
 
     /// The password of the default user, until `ACL SETUSER` changes that user. If it is empty, clients need none.
     package var password: [UInt8] = []
-    /// Without a password, nobody can log in as that user instead.
+    /// If there is no password, nobody can log in as the default user, rather than everybody.
     package var locksDefaultUser = false
-    /// That user lacks the commands that erase, list or watch all keys, or reconfigure the node.
+    /// The default user is denied the commands that erase, list or monitor all keys, or reconfigure the node.
     package var restrictsDefaultUser = false
     /// Refusals that ACL LOG keeps (`acllog-max-len`).
     package var accessLogLength = 128
 
-    // MARK: Bounds (CONFIG's names in brackets)
+    // MARK: Limits (CONFIG names in parentheses)
 
     /// Connections of the node (`maxclients`).
     package var maxClients = 10_000
-    /// The most different patterns of all shards together.
+    /// The maximum number of distinct patterns across all shards.
     package var patternsPerNode = Int.max
     /// Unfinished input of a connection (`client-query-buffer-limit`).
     package var queryBuffer = 64 << 20
@@ -61,19 +62,19 @@ package struct RESPSettings: Sendable {
     package var normalOutput = OutputLimit(hard: 256 << 20, soft: 0, seconds: 0)
     package var replicaOutput = OutputLimit(hard: 256 << 20, soft: 64 << 20, seconds: 60)
     package var pubsubOutput = OutputLimit(hard: 32 << 20, soft: 8 << 20, seconds: 60)
-    /// Commands and bytes of one unit for the keyspace.
+    /// Commands and bytes of one batch for the keyspace.
     package var batchCommands = 1024
     package var batchBytes = 1 << 20
-    /// Units of one connection that may be in flight together. Further commands are gathered into larger units.
+    /// Batches of one connection that may be in flight together. Further commands are gathered into larger batches.
     package var batchesInFlight = 8
     /// Publishes of one connection that may be in flight together.
     package var publishesUnderWay = 1024
-    /// Bytes of units or publishes of one connection that may be in flight. After that, its input waits.
+    /// Bytes of batches or publishes of one connection that may be in flight. After that, its input waits.
     package var bytesUnderWay = 4 << 20
     /// The same limit for all connections of the node together, divided among its shards. A connection with nothing
-    /// else in flight may exceed it with a read-only unit, a transaction or a publish, and so may a unit that is alone
-    /// in flight on its shard. The limit is lower than what the streams to the owners accept, because commands that
-    /// those refuse are answered with an error.
+    /// else in flight may exceed it with a read-only batch, a transaction or a publish, and so may a batch that is
+    /// alone in flight on its shard. The limit is lower than what the streams to the owners accept, because commands
+    /// that those refuse are answered with an error.
     package var nodeBytesUnderWay = 12 << 20
     /// Commands and bytes between MULTI and EXEC.
     package var transactionCommands = 100_000
@@ -86,7 +87,7 @@ package struct RESPSettings: Sendable {
     package var channelBytes = KeyPublication.channelMax
     package var messageLimits = MessageLimits()
     package var clientNameBytes = 4096
-    /// Bytes of the name of a user of access control lists.
+    /// The maximum length of an ACL user name, in bytes.
     static let userNameMax = 256
     /// Rules of one ACL SETUSER.
     static let userRulesMax = 10_000
@@ -98,14 +99,14 @@ package struct RESPSettings: Sendable {
     package var slowerThan: Int64 = 10_000
     /// Commands that SLOWLOG keeps (`slowlog-max-len`).
     package var slowlogLength = 128
-    /// The replies whose keys MEMORY DOCTOR names (`big-key-bytes`, `big-key-elements`).
+    /// The reply sizes at which MEMORY DOCTOR reports a key (`big-key-bytes`, `big-key-elements`).
     var bigKeys = BigKeys.Limits()
     /// Keys that the node remembers for clients with CLIENT TRACKING; 0: no limit (`tracking-table-max-keys`).
     package var trackedKeys = 1_000_000
     /// Has no effect. In Redis, it says how much of a long list is compressed, which clients cannot see.
     package var listCompressDepth = 0
 
-    // MARK: What the node says of itself
+    // MARK: Reported values
 
     package var version = "?"
     /// 40 hex digits that change with every start (`run_id`).
@@ -116,8 +117,8 @@ package struct RESPSettings: Sendable {
     package var appendfsync = "always"
     /// The name by which Sentinel clients ask for the service.
     package var masterName = "mymaster"
-    /// The difference between a node's standalone port and the port of its replica face. 0: there is no replica face,
-    /// and Sentinels give the standalone port.
+    /// The difference between a node's standalone port and the port of its replica listener. 0: there is no replica
+    /// listener, and Sentinels give the standalone port.
     package var replicaPortOffset = 0
 
     package struct OutputLimit: Equatable, Sendable {
@@ -136,10 +137,10 @@ package struct RESPSettings: Sendable {
     package init() {}
 }
 
-/// What the shim needs from its node besides keys and channels. The closures are called on a shard's loop and return at
-/// once.
+/// What the RESP server needs from its node besides keys and channels. The closures are called on a shard's loop and
+/// return immediately.
 package struct RESPActions: Sendable {
-    /// Saves this node's copies of the key partitions. Calls `done`, on any thread, when they are saved or, without
+    /// Saves this node's replicas of the key partitions. Calls `done`, on any thread, when they are saved or, without
     /// `waitsForEnd`, when saving has begun.
     package typealias Save =
         @Sendable (_ waitsForEnd: Bool, _ done: @escaping @Sendable (RESPSaveOutcome) -> Void) -> Void
@@ -153,25 +154,25 @@ package struct RESPActions: Sendable {
     /// SHA-256, in hexadecimal digits. Passwords are kept in this form.
     package var digest: @Sendable ([UInt8]) -> [UInt8]
 
-    /// Changes users in the whole cluster, if the table of users still has this revision. When `done` is called, on any
-    /// thread, the node knows the changed table.
+    /// Changes users across the cluster, provided that the user list still has this revision. By the time `done` is
+    /// called, on any thread, this node has applied the change.
     package typealias ChangeUsers =
         @Sendable (
             _ changes: [RESPUserChange],
             _ revision: UInt64,
             _ done: @escaping @Sendable (RESPUserOutcome) -> Void
         ) -> Void
-    /// ACL SETUSER and DELUSER. Nil: the node is alone and keeps its users itself, while it runs.
+    /// ACL SETUSER and DELUSER. If nil, the node keeps its users locally and in memory only.
     package var changeUsers: ChangeUsers?
-    /// Notes a change of users: the command without passwords, who sent it, and from where.
+    /// Records a change of users: the command without passwords, who sent it, and from where.
     package var audit: (@Sendable (_ command: String, _ user: String, _ address: String) -> Void)?
     /// Nil: commands are not recorded.
     package var commandAudit: CommandAudit?
     /// The size of the tracking tables of all shards. Nil: each shard is on its own.
     package var trackedKeys: (any BoundedCount)?
-    /// Tells the operator that a client is turned away. `text` says who and why.
+    /// Logs that a client was refused. `text` describes the client and the reason.
     package var refused: (@Sendable (_ refusal: RESPRefusal, _ text: () -> String) -> Void)?
-    /// Notes who publishes to a channel, or subscribes to it or to a pattern. Nil: no channel is audited.
+    /// Records who publishes to a channel, or subscribes to it or to a pattern. Nil: no channel is audited.
     package var auditChannel: (@Sendable (_ use: ChannelUse) -> Void)?
 
     package struct ChannelUse: Sendable {
@@ -215,7 +216,7 @@ package struct RESPUserChange: Sendable {
 
 package enum RESPUserOutcome: Sendable {
     case done
-    /// Nothing was done, because another client has changed users meanwhile. The node knows that change.
+    /// Nothing was done, because another client changed users concurrently. This node has now applied that change.
     case outdated
     case failed(String)
 }
@@ -223,7 +224,7 @@ package enum RESPUserOutcome: Sendable {
 package enum RESPSaveOutcome: Sendable {
     case done
     case failed
-    /// This node has no copy of the keys.
+    /// This node has no replica of a key partition.
     case nothingHere
 }
 
@@ -276,7 +277,7 @@ package struct RESPReplication: Equatable, Sendable {
         }
     }
 
-    /// What this node has applied; 0 if it has no copy.
+    /// What this node has applied; 0 if it has no replica.
     package var offset: UInt64 = 0
     /// The other replicas. Only the owner of the keys knows them.
     package var replicas: [Replica] = []
@@ -287,13 +288,13 @@ package struct RESPReplication: Equatable, Sendable {
     }
 }
 
-/// Which node owns which keys, for the cluster and Sentinel faces, and for ROLE.
+/// Which node owns which keys, for the cluster and Sentinel listeners, and for ROLE.
 package struct RESPTopology: Equatable, Sendable {
     package struct Node: Equatable, Sendable {
         /// 40 hex digits.
         package var id: String
         package var host: String
-        /// Ports by face; 0: the node has no such listener.
+        /// The port of each listener, or 0 if the node does not have it.
         package var port: Int
         package var clusterPort: Int
         package var sentinelPort: Int
@@ -369,15 +370,15 @@ package struct RESPTopology: Equatable, Sendable {
         return merged
     }
 
-    /// Returns the master of the node at `index`, as clients of the cluster face see it. For them, every node is either
-    /// a master or a replica. A node that owns slots is a master. Another node is a replica of one master: the owner of
-    /// the first partition of which it has a copy.
+    /// Returns the master of the node at `index`, as clients of the cluster listener see it. For them, every node is
+    /// either a master or a replica. A node that owns slots is a master. Another node is a replica of one master: the
+    /// owner of the first partition that it replicates.
     func master(of index: Int) -> Int? {
         guard owned(by: index).isEmpty else { return nil }
         return partitions.first { $0.owner != nil && $0.replicas.contains(index) }?.owner
     }
 
-    /// The other nodes that have a copy of the first key partition.
+    /// The other nodes that have a replica of the first key partition.
     var otherCopies: [Node] {
         guard let first = partitions.first else { return [] }
         return ([first.owner].compactMap { $0 } + first.replicas).filter { $0 != me }.compactMap { node($0) }

@@ -11,7 +11,7 @@ final class MasterSearch {
 
     /// Connects to an address. With `verifiesRole`, only a master is accepted.
     private let dial: (Address, _ verifiesRole: Bool, @escaping Ready) -> Void
-    /// The time limit for a former master's answer. The answer may avoid new epochs, but must not delay the failover.
+    /// The timeout for a former master's answer. The answer may avoid new epochs, but must not delay the failover.
     private static let timeout = Interval.milliseconds(500)
     private var questions: [(connection: RedisConnection, until: Instant)] = []
 
@@ -68,5 +68,5 @@ final class MasterSearch {
         for question in questions where question.until <= now { question.connection.close(.timeout) }
     }
 
-    func stop() { for question in questions { question.connection.close(.closed("this node stops")) } }
+    func stop() { for question in questions { question.connection.close(.closed("this node is stopping")) } }
 }

@@ -15,7 +15,7 @@ package final class RedisAdapter: @unchecked Sendable {
     private let shard: Shard
     private let hub: (Int, HubMessage) -> Void
     private let note: (BackplaneEvent) -> Void
-    /// Takes the calls of other nodes about connections.
+    /// Handles other nodes' requests about client connections.
     package var onCall: (([UInt8]) -> Void)?
 
     private var core: Backplane
@@ -166,7 +166,7 @@ package final class RedisAdapter: @unchecked Sendable {
         dial(role, at: server, verifiesRole: settings.isPubSubEnabled || sentinel != nil, isBrief: false, ready)
     }
 
-    /// - Parameter isBrief: uses short timeouts, so that a server which does not answer at once is given up.
+    /// - Parameter isBrief: uses short timeouts, to give up quickly on an unresponsive server.
     private func dial(
         _ role: RedisConnection.Role,
         at address: RedisAdapterSettings.Address,
@@ -205,7 +205,7 @@ package final class RedisAdapter: @unchecked Sendable {
             guard let self, own == generation else { return }
             switch result {
             case .success(let address):
-                if address != server { pool.reset("the master is another one") }
+                if address != server { pool.reset("the master has changed") }
                 server = address
                 askLast { [weak self] witness in
                     guard let self, own == generation else { return }
@@ -275,7 +275,7 @@ package final class RedisAdapter: @unchecked Sendable {
             connection.close(reason, isGivenUp: true)
         }
         for connection in opening where connection.role != .pool { connection.close(reason) }
-        // The same name may now lead to another server.
+        // The same host name may now resolve to another server.
         if !ended.isEmpty { pool.reset(reason.description) }
         core.advance(now: MonotonicClock.now(), wall: WallClock.now())
         core.onLinkLost(reason.description)
@@ -285,7 +285,7 @@ package final class RedisAdapter: @unchecked Sendable {
     private func switched(to address: RedisAdapterSettings.Address) {
         guard address != server else { return }
         switches += 1
-        pool.reset("the master is another one")
+        pool.reset("the master has changed")
         disconnect(.closed("failover to \(address.host):\(address.port)"))
         core.onSuccessor()
     }
@@ -295,7 +295,7 @@ package final class RedisAdapter: @unchecked Sendable {
         guard !isStopped else { return }
         isStopped = true
         generation += 1
-        for connection in Array(dedicated.values) + opening { connection.close(.closed("this node stops")) }
+        for connection in Array(dedicated.values) + opening { connection.close(.closed("this node is stopping")) }
         dedicated.removeAll()
         sentinel?.stop()
         search.stop()
@@ -313,10 +313,10 @@ package final class RedisAdapter: @unchecked Sendable {
         shard.setNeeds(.step)
     }
 
-    /// Whoever asks how Redis is does not wait longer for its answer.
+    /// The timeout for health checks and statistics.
     private static let answerTime = Interval.milliseconds(500)
 
-    /// Asks Redis, and gives up soon. Clients' requests are more patient.
+    /// Sends a command with a shorter timeout than clients' requests have.
     private func inquire(_ command: RESPCommand, _ completion: @escaping (Result<[RESPValue], RedisError>) -> Void) {
         let inquiry = Inquiry(completion)
         request([command]) { inquiry.answer($0) }
@@ -325,7 +325,7 @@ package final class RedisAdapter: @unchecked Sendable {
         }
     }
 
-    /// Takes the first answer. Confined to the shard's loop.
+    /// Completes with the reply or the timeout, whichever comes first. Confined to the shard's loop.
     private final class Inquiry: @unchecked Sendable {
         private var completion: ((Result<[RESPValue], RedisError>) -> Void)?
 
@@ -339,7 +339,7 @@ package final class RedisAdapter: @unchecked Sendable {
     }
 
     /// Checks Redis with a PING through the pool, the state of the Pub/Sub link if it is enabled, and whether Redis
-    /// takes messages. The result is a description of the problem, or nil if there is none.
+    /// accepts messages. The result is a description of the problem, or nil if there is none.
     package func health(_ completion: @escaping (String?) -> Void) {
         inquire(RESPCommand("PING")) { [weak self] result in
             guard let self else { return }

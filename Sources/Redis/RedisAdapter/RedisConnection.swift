@@ -31,7 +31,7 @@ final class RedisConnection: ByteStreamHandler {
     /// The id of the connection at the server.
     private(set) var client: Int64 = 0
     private(set) var isReady = false
-    /// Called for pushes and all other messages that are no replies.
+    /// Called for pushes and all other messages that are not replies.
     var onPush: ((RESPValue) -> Void)?
     /// Called when the connection ends after it was ready. This is the last call.
     var onClosed: ((RedisError) -> Void)?
@@ -93,7 +93,7 @@ final class RedisConnection: ByteStreamHandler {
     }
 
     /// Connects and does the handshake. `ready` is called once, with the connection or an error. The connection is
-    /// returned at once, so that the caller can close it and check its timeouts.
+    /// returned immediately, so that the caller can close it and check its timeouts.
     @discardableResult
     static func open(
         _ address: RedisAdapterSettings.Address,
@@ -217,7 +217,7 @@ final class RedisConnection: ByteStreamHandler {
                     // A user without the permission for ROLE gets a READONLY error later if the server is a replica.
                     guard let said = reply.elements, said.first?.text != "master" else { return }
                     guard said.count > 2, said[0].text == "slave", let host = said[1].text, let port = said[2].number
-                    else { return close(.refused("\(address.host):\(address.port) is no master")) }
+                    else { return close(.refused("\(address.host):\(address.port) is not a master")) }
                     close(.refused("\(address.host):\(address.port) is a replica of \(host):\(port)"))
                 }
             }
@@ -287,7 +287,7 @@ final class RedisConnection: ByteStreamHandler {
         write(RESPCommand("PING"))
     }
 
-    /// - Parameter isGivenUp: whoever uses the connection has given up its commands. They must not take effect later.
+    /// - Parameter discardsOutput: the caller has abandoned the buffered commands, so they must not take effect later.
     func close(_ reason: RedisError, isGivenUp: Bool = false) {
         guard failure == nil else { return }
         failure = reason

@@ -15,8 +15,8 @@ final class RedisPool {
 
     private final class Request {
         let commands: [RESPCommand]
-        /// Makes the second part of a transaction from the answers to `commands`. The request is then answered with the
-        /// answers to the second part.
+        /// Builds the second part of a transaction from the replies to `commands`. The request then completes with the
+        /// replies to that part.
         let next: Continuation?
         let deadline: Instant
         let completion: Completion
@@ -45,7 +45,7 @@ final class RedisPool {
     private var idle: [RedisConnection] = []
     private var busy: [ObjectIdentifier: (connection: RedisConnection, request: Request)] = [:]
     private var connecting = 0
-    /// The earliest time to open connections that no request waits for.
+    /// The earliest time to open spare connections.
     private var nextSpare = Instant.zero
     private var waiting: Deque<Request> = []
     private var isStopped = false
@@ -113,7 +113,7 @@ final class RedisPool {
             connecting -= 1
             switch result {
             case .success(let connection):
-                guard !isStopped else { return connection.close(.closed("this node stops")) }
+                guard !isStopped else { return connection.close(.closed("this node is stopping")) }
                 connection.onClosed = { [weak self, unowned connection] reason in self?.lost(connection, reason) }
                 idle.append(connection)
                 serve()
@@ -176,7 +176,7 @@ final class RedisPool {
         retry(request, reason)
     }
 
-    /// Repeats a request after an error that may not occur on another connection. Timeouts are only repeated if the
+    /// Retries a request after an error that may not recur on another connection. Timeouts are only retried if the
     /// settings allow it.
     private func retry(_ request: Request, _ error: RedisError) {
         let isAllowed = error == .timeout ? settings.retryOnTimeout : true
@@ -199,7 +199,7 @@ final class RedisPool {
         waiting.append(again)
     }
 
-    /// Checks the time limits of requests and connections.
+    /// Checks the timeouts of requests and connections.
     func tick(_ now: Instant) {
         for connection in idle { connection.check(now) }
         // The order does not matter, because the requests are independent.
@@ -221,8 +221,8 @@ final class RedisPool {
 
     func stop() {
         isStopped = true
-        reset("this node stops")
-        for request in waiting { request.completion(.failure(.closed("this node stops"))) }
+        reset("this node is stopping")
+        for request in waiting { request.completion(.failure(.closed("this node is stopping"))) }
         waiting.removeAll()
     }
 }

@@ -32,17 +32,17 @@ package struct RedisAdapterSettings: Sendable {
     package var sentinelPassword = ""
     /// Rooms use Redis. If false, only the commands of the pool do.
     package var isPubSubEnabled = true
-    /// The least number of connections that the pool keeps open, and the most that it keeps open when they are idle.
+    /// The minimum number of open connections, and the maximum number that are kept open when idle.
     package var poolMinimum = 0
     package var poolSize = 10
-    /// The most connections of all kinds together.
+    /// The maximum number of connections of all kinds together.
     package var maxConnections = 50
     package var connectTimeout = Interval.seconds(5)
-    /// The time limit for a command, and for waiting for a connection of the pool.
+    /// The timeout for a command, and for waiting for a connection of the pool.
     package var socketTimeout = Interval.seconds(5)
     package var retryOnTimeout = true
     package var retryAttempts = 3
-    /// The most requests that may wait for a connection of the pool.
+    /// The maximum number of requests that may wait for a connection of the pool.
     package var poolQueue = 4096
     /// The addresses of the other nodes' gateways, by node name.
     package var peers: [String: Address] = [:]
@@ -77,9 +77,9 @@ package enum RedisError: Error, Equatable, Sendable, CustomStringConvertible {
         case .connect(let reason): "cannot connect to Redis: \(reason)"
         case .timeout: "Redis did not answer in time"
         case .closed(let reason): "the connection to Redis ended: \(reason)"
-        case .refused(let reason): "Redis refuses: \(reason)"
+        case .refused(let reason): "Redis refused: \(reason)"
         case .exhausted: "no connection to Redis became free in time"
-        case .blocking(let name): "\(name) blocks its connection, and the pool's are shared"
+        case .blocking(let name): "\(name) would block a shared pool connection"
         case .unavailable(let reason): "Redis is not available: \(reason)"
         }
     }

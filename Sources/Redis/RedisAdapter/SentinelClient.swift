@@ -92,7 +92,7 @@ final class SentinelClient {
                         (1...65535).contains(port)
                     else {
                         let reason =
-                            reply.errorText ?? "\(sentinel.host):\(sentinel.port) knows no \(settings.sentinelMaster)"
+                            reply.errorText ?? "\(sentinel.host):\(sentinel.port) does not monitor \(settings.sentinelMaster)"
                         return next(.refused(reason))
                     }
                     isDone = true
@@ -151,7 +151,7 @@ final class SentinelClient {
 
     func stop() {
         nextWatch = .distantFuture
-        watch?.close(.closed("this node stops"))
-        for connection in opening { connection.close(.closed("this node stops")) }
+        watch?.close(.closed("this node is stopping"))
+        for connection in opening { connection.close(.closed("this node is stopping")) }
     }
 }

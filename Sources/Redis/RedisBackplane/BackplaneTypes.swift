@@ -10,7 +10,7 @@ package struct BackplaneSettings: Sendable {
     package var peers: [String] = []
     /// The prefix of channels and keys.
     package var prefix = "chat_system"
-    /// The room for everyone. Its channel is `prefix` itself.
+    /// The room for broadcasts. Its channel is `prefix` itself.
     package var broadcastRoom = "ws_broadcast"
     package var namespaces = NamespaceTable([])
     /// Subscribe to all rooms with one pattern. If false, subscribe to the channel of each room with subscribers here.
@@ -31,7 +31,7 @@ package struct BackplaneSettings: Sendable {
     package var waitReplicas = 0
     package var waitTimeout = Interval.seconds(1)
     package var idempotencyWindow = Interval.seconds(300)
-    /// The most unanswered publishes to streams.
+    /// The maximum number of unanswered publishes to streams.
     package var pendingPublishes = 65_536
     package var queueCount = 65_536
     package var queueBytes = 32 << 20
@@ -72,7 +72,7 @@ package enum BackplaneDirective: Sendable {
     case hub(Int, HubMessage)
     /// Check whether the peer's gateway answers, then call `onPeerProbed`.
     case probePeer(String)
-    /// Answer another node's call about connections.
+    /// Answer another node's request about client connections.
     case call([UInt8])
     case event(BackplaneEvent)
 }
@@ -88,9 +88,9 @@ package enum BackplaneEvent: Equatable, Sendable {
     case unplaced(String)
     /// Redis has unexpectedly refused a command.
     case refused(String)
-    /// With this policy, Redis deletes rooms when its memory is full.
+    /// With this eviction policy, Redis deletes rooms when its memory is full.
     case evicts(String)
-    /// A room's stream has begun a new history, so positions in it are no longer valid.
+    /// A room's stream has a new epoch, so earlier positions are no longer valid.
     case roomReset(String)
     /// This peer is up, but not registered in the same Redis.
     case foreignPeer(String)
@@ -100,7 +100,7 @@ package enum BackplaneEvent: Equatable, Sendable {
 package struct BackplaneCounters: Equatable, Sendable {
     package var published: UInt64 = 0
     package var received: UInt64 = 0
-    /// Messages that were passed to hubs, however many of these wanted them.
+    /// Messages that were passed to hubs. Each counts once, however many hubs received it.
     package var broadcasts: UInt64 = 0
     package var appended: UInt64 = 0
     package var read: UInt64 = 0

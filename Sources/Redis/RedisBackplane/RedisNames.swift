@@ -1,7 +1,7 @@
 import Rooms
 
 /// The names of rooms in Redis. The channel of the global room is `prefix`, that of any other room is `prefix:room`.
-/// Keys have the form `prefix:<kind>:…`. They cannot collide with channels, which are no keys.
+/// Keys have the form `prefix:<kind>:…`. They cannot collide with channels, which have a separate namespace.
 package struct RedisNames: Sendable {
     private let channels: ChannelNames
     package var prefix: [UInt8] { channels.prefix }
@@ -41,7 +41,8 @@ package struct RedisNames: Sendable {
         String(decoding: channel.dropFirst(probe(of: "").count), as: UTF8.self)
     }
 
-    /// The first byte of another node's call about connections on such a channel. A probe is a number.
+    /// The first byte of another node's request about client connections, which shares the probe channel. A probe is a
+    /// number.
     package static let callMark = UInt8(ascii: "?")
 
     /// The stream with the answers to a call.
@@ -58,20 +59,20 @@ package struct RedisNames: Sendable {
         return RoomName(key[head.count...])
     }
 
-    /// The key for an idempotency key. It contains the length of the room's name, so that different pairs never have
-    /// the same key.
+    /// The Redis key for an idempotency key. It includes the length of the room's name, so that different pairs never
+    /// collide.
     package func message(_ id: some Sequence<UInt8>, in room: RoomName) -> [UInt8] {
         start + Array("message:\(room.count):".utf8) + room.bytes + [UInt8(ascii: ":")] + id
     }
 
-    /// Exists while a node takes over the reservation of a message id that somebody else has not used.
+    /// A lock that a node holds while it takes over the abandoned reservation of an idempotency key.
     package func claim(_ id: some Sequence<UInt8>, in room: RoomName) -> [UInt8] {
         start + Array("claim:\(room.count):".utf8) + room.bytes + [UInt8(ascii: ":")] + id
     }
 
     package var messagePattern: [UInt8] { glob("message:") }
 
-    /// The room and the idempotency key of a key that `message` has made.
+    /// The inverse of `message(_:in:)`.
     package func message(ofKey key: [UInt8]) -> (room: RoomName, id: [UInt8])? {
         let head = start + Array("message:".utf8)
         guard key.starts(with: head), let end = key[head.count...].firstIndex(of: UInt8(ascii: ":")),

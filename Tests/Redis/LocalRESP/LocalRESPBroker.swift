@@ -30,17 +30,17 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
     private var table: [Room] = []
     private var patterns: [(glob: Glob, count: Int)] = []
     package var directives: [EdgeDirective] = []
-    /// What requests are answered with instead of being done; nil: they are done.
+    /// If set, requests fail with this error instead of being executed.
     package var failure: RequestError?
-    /// Answers are kept back until `release`.
+    /// Answers are withheld until `release`.
     package var isHolding = false
-    /// Replicas besides the owner that have everything.
+    /// The number of up-to-date replicas, excluding the owner.
     package var replicas = 0
-    /// Key partitions that were to be handed over.
+    /// The key partitions for which a handover was requested.
     package private(set) var handedOver: [Int] = []
     private var heldBack: [EdgeDirective] = []
     private var nextExpiry: UInt64 = 0
-    /// The request whose unit is being applied.
+    /// The request whose batch is being applied.
     private var author: RequestToken?
     package var featureLevel = KeyCommands.all.newestLevel
 
@@ -72,7 +72,7 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
         release(heldBack.count)
     }
 
-    /// Gives the oldest answers out, and goes on keeping back what comes.
+    /// Releases the oldest answers, and keeps withholding new ones.
     package func release(_ count: Int) {
         directives += heldBack.prefix(count)
         heldBack.removeFirst(count)
@@ -122,7 +122,7 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
         } catch {
             preconditionFailure("a batch of our own: \(error)")
         }
-        // Not kept back: it may come before the replies to what was sent earlier.
+        // Never withheld, so it may overtake the replies to earlier commands.
         if let changes = partitions[partition].takeChanges() { directives.append(.keysChanged(changes, by: author)) }
         var outcome: KeyOutcome?
         for effect in effects {
@@ -153,10 +153,10 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
             let before = directives.count
             let outcome = applyBatch(keyPartition, batch)
             author = nil
-            // The changes of the unit are reported before its result.
+            // The changes of the batch are reported before its result.
             var mark = before
             if directives.count > before, case .keysChanged = directives[before] { mark += 1 }
-            // As with the real broker, the unit's own result comes before what it made others wait for.
+            // As with the real broker, the batch's own result comes before the replies to the clients that it unblocks.
             if isHolding {
                 answer(.keys(token, .success(outcome)))
             } else {
@@ -178,13 +178,14 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
         answer(.keys(token, .success(outcome)))
     }
 
-    /// As the real one where this node alone has the keys, but for several partitions, so that both ways are tested.
+    /// Reads synchronously, like the real broker when this node has the only replica. Disabled with several partitions,
+    /// so that both paths are tested.
     package func read(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
         guard keyPartitions == 1, failure == nil, !isHolding else { return nil }
         return batch.withUnsafeBytes { try? partitions[keyPartition].read($0, from: relay, now: WallClock.now()) }
     }
 
-    /// The same for units that write.
+    /// The same for batches that write.
     package func write(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
         guard keyPartitions == 1, failure == nil, !isHolding, directives.isEmpty, !partitions[0].gathersChanges else {
             return nil
@@ -275,8 +276,8 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
         answer(.subscribed(token, room, .success(result)))
     }
 
-    /// As with the real broker, the number of a room that nobody is subscribed to is another's later on; here not while
-    /// anything is under way that may name it.
+    /// As with the real broker, the id of a room without subscribers is reused, though not while a directive in flight
+    /// may refer to it.
     private var freeRow: Int? {
         directives.isEmpty && heldBack.isEmpty ? table.firstIndex { $0.subscribers.isEmpty } : nil
     }
@@ -323,14 +324,14 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
     package func liveSubscribers(of room: HubRoomID) -> [UInt32] { table[Int(room)].subscribers }
     package func roomName(of room: HubRoomID) -> RoomName { table[Int(room)].name }
 
-    /// Waits that nobody has ended.
+    /// The number of commands that are still blocked.
     package var waiterCount: Int { partitions.reduce(0) { $0 + $1.keyspace.waiterCount } }
-    /// Subscriptions of any session.
+    /// The number of subscriptions across all sessions.
     package var subscriptionCount: Int {
         table.reduce(0) { $0 + $1.subscribers.count } + patterns.reduce(0) { $0 + $1.count }
     }
 
-    /// What somebody else in the cluster publishes.
+    /// Simulates a publish on another node.
     package func publishFromElsewhere(_ room: RoomName, _ payload: [UInt8], isJSON: Bool) {
         _ = publish(room, MessageBody(payload: payload[...], isJSON: isJSON).encoded()[...])
         loop.setNeeds(.step)

@@ -6,11 +6,11 @@ import Primitives
 import RESPServer
 import SystemOpenSSL
 
-/// The shim over a `LocalRESPBroker` on loopback ports.
+/// The RESP server over a `LocalRESPBroker` on loopback ports.
 package final class LocalRESPServer: Sendable {
     package let shards: Shards
     package let node: RESPNode
-    /// Of the first shard.
+    /// The edge and the broker of the first shard.
     package let edge: RESPEdge
     package let broker: LocalRESPBroker
     private let listeners: [Listener]
@@ -24,10 +24,10 @@ package final class LocalRESPServer: Sendable {
     }
 
     package var port: Int { listeners[0].port }
-    /// By the order of the faces.
+    /// The port of the listener at this index in `roles`.
     package func port(_ listenerRole: Int) -> Int { listeners[listenerRole].port }
 
-    /// Those of a server that saves nothing.
+    /// The actions of a server without persistence.
     package static func actions(started: Timestamp = 0) -> RESPActions {
         RESPActions(
             save: { _, done in done(.done) },
@@ -37,8 +37,8 @@ package final class LocalRESPServer: Sendable {
         )
     }
 
-    /// `ports`: 0 for any that is free, one for each face. Several shards have a broker each, which do not know each
-    /// other's keys and channels; connections are dealt to them in turn.
+    /// `ports` has one port per role, with 0 for any free port. Each shard has its own broker, and they share neither
+    /// keys nor channels. Connections are assigned round-robin.
     package static func start(
         settings: RESPSettings = RESPSettings(),
         keyPartitions: Int = 1,

@@ -4,9 +4,9 @@ import Primitives
 import RESPServer
 import Testing
 
-@Suite("Users of access control lists", .ownThread)
+@Suite("ACL users", .ownThread)
 struct AccessTests {
-    @Test("a user does what its rules allow, from the moment that they are set")
+    @Test("a user's rules take effect as soon as they are set")
     func permissions() async throws {
         let server = try await LocalRESPServer.start()
         let (admin, ann) = (try RESPClient(server), try RESPClient(server))
@@ -36,7 +36,7 @@ struct AccessTests {
         await server.stop()
     }
 
-    @Test("ACL LIST, GETUSER and USERS describe users, and ACL SETUSER takes the description back")
+    @Test("ACL LIST, GETUSER and USERS describe users in a form that ACL SETUSER accepts")
     func descriptions() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -64,7 +64,7 @@ struct AccessTests {
         await server.stop()
     }
 
-    @Test("who loses its user, or the right to a channel that it listens to, is disconnected, on every shard")
+    @Test("clients on every shard are disconnected when they lose their user or a subscribed channel")
     func revocation() async throws {
         let server = try await LocalRESPServer.start(shardCount: 2)
         let admin = try RESPClient(server)
@@ -87,7 +87,7 @@ struct AccessTests {
         await server.stop()
     }
 
-    @Test("without the default user's password, a client is nobody; another user can log in at once")
+    @Test("the default user needs its password; another user can log in directly")
     func defaultUser() async throws {
         var settings = RESPSettings()
         settings.password = Array("old".utf8)
@@ -106,7 +106,7 @@ struct AccessTests {
         #expect(other("ACL SETUSER default nopass") == "OK")
         #expect(third("GET a") == "nil")
         #expect(other("ACL SETUSER default off") == "OK")
-        #expect(try RESPClient(server)("GET a").hasPrefix("-NOAUTH"), "nobody is a user that is off")
+        #expect(try RESPClient(server)("GET a").hasPrefix("-NOAUTH"), "a disabled user cannot log in")
         #expect(other("ACL SETUSER default on >new") == "OK")
         #expect(try RESPClient(server)("AUTH old").hasPrefix("-WRONGPASS"), "a password ends nopass")
         #expect(other("ACL SETUSER default nopass") == "OK")
@@ -116,7 +116,7 @@ struct AccessTests {
         await server.stop()
     }
 
-    @Test("ACL LOG counts what was refused, and ACL DRYRUN tells it beforehand")
+    @Test("ACL LOG counts refusals, and ACL DRYRUN predicts them")
     func log() async throws {
         let server = try await LocalRESPServer.start()
         let (admin, ann) = (try RESPClient(server), try RESPClient(server))
@@ -140,7 +140,7 @@ struct AccessTests {
         await server.stop()
     }
 
-    @Test("ACL LOG names what scripts were refused, and their replies do not change")
+    @Test("ACL LOG records refusals inside scripts without changing their replies")
     func scriptLog() async throws {
         let server = try await LocalRESPServer.start()
         let (admin, ann) = (try RESPClient(server), try RESPClient(server))
@@ -152,7 +152,7 @@ struct AccessTests {
         #expect(run("EVAL", "redis.pcall('incr', 'a') return 1") == ":1")
         #expect(run("EVAL_RO", "redis.pcall('get', 'b') return 2") == ":2")
         #expect(run("EVAL", "return redis.call('publish', 'news', 'x')").contains("can't publish to the channel"))
-        // A long command takes another way.
+        // A long command takes a different code path.
         let long = "redis.pcall('del', 'a') return 4 --" + String(repeating: "x", count: 5 << 20)
         #expect(run("EVAL", long) == ":4")
         #expect(ann("GET a") == "nil")

@@ -3,9 +3,9 @@ import OwnThread
 import RESPServer
 import Testing
 
-/// Clients choose what they send, and where, by these answers. Whoever changes a record on purpose puts the number here
-/// that a failure shows.
-@Suite("What COMMAND and ACL CAT say", .ownThread)
+/// Clients use these replies to decide what to send and where. If you change a command's record on purpose, replace the
+/// digest with the one that the failure shows.
+@Suite("Replies to COMMAND and ACL CAT", .ownThread)
 struct CommandTests {
     private static let categories = [
         "keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo",
@@ -13,7 +13,7 @@ struct CommandTests {
     ]
 
     @Test(
-        "COMMAND and ACL CAT answer as recorded, on every face",
+        "COMMAND and ACL CAT match the recorded digests for every listener role",
         arguments: [
             (RESPListenerKind.standalone, 13_884_066_279_349_852_043 as UInt64), (.cluster, 13_884_066_279_349_852_043),
             (.replica, 13_884_066_279_349_852_043), (.sentinel, 12_870_824_184_034_835_090),

@@ -23,7 +23,7 @@ func freePort() -> Int {
     return Int(in_port_t(bigEndian: address.sin_port))
 }
 
-/// A redis-server and the shim, which get the same random commands.
+/// A redis-server and the RESP server, which get the same random commands.
 private struct Pair {
     let redis: RedisProcess
     let shim: LocalRESPServer
@@ -119,7 +119,7 @@ struct ComparisonTests {
         }
     }
 
-    @Test("geo commands give the same replies, and store the same")
+    @Test("geo commands give the same replies and store the same values")
     func geo() async throws {
         try await Pair.run { both in
             var random = Xoshiro256(seed: 13)

@@ -5,7 +5,7 @@ import Testing
 
 @testable import RESPServer
 
-/// The parts of a connection besides its pipeline, each by itself.
+/// Unit tests for the parts of a connection other than its pipeline.
 @Suite struct ConnectionPartTests {
     private func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 
@@ -22,7 +22,7 @@ import Testing
         #expect(subscriptions.isEmpty)
     }
 
-    @Test("Acknowledgements leave in the order of the names, and the broker is asked once for each new one")
+    @Test("Acknowledgements follow the order of the names, with one broker request per new name")
     func acknowledgements() {
         let (a, b, known) = (bytes("a"), bytes("b"), bytes("known"))
         let command = Acknowledgements(.channel, [a, known, b, a], first: 10) { $0 != known }
@@ -44,7 +44,7 @@ import Testing
         }
     }
 
-    @Test("A query is complete when all partitions have answered, and only a single one can refuse it")
+    @Test("A query completes when all partitions have answered; only a single-partition one can be refused")
     func queries() {
         var replies: [[UInt8]] = []
         let lenient = KeyQuery(first: 5, count: 2, isLenient: true) { replies = $0 }
@@ -73,7 +73,7 @@ import Testing
         #expect(ended.isRefused && ended.queue.count == 2 && !transaction.isOpen && !transaction.isRefused)
     }
 
-    @Test("A client is too slow after some time above the soft limit, and by its replies only if it reads nothing")
+    @Test("A client is slow after some time above the soft limit; replies only count once it stops reading")
     func slowReaders() {
         func at(_ seconds: UInt64) -> Instant { .zero + .seconds(seconds) }
         var output = ClientOutput()

@@ -28,7 +28,7 @@ struct ConnectionTests {
         await server.stop()
     }
 
-    @Test("A long pipeline is answered once per command, in order, over several units")
+    @Test("A pipeline that spans several batches gets one reply per command, in order")
     func pipeline() async throws {
         var settings = RESPSettings()
         settings.batchCommands = 100
@@ -48,7 +48,7 @@ struct ConnectionTests {
         }
         let batches = try await server.onLoop { _, edge in edge.metrics.batches }
         #expect(batches >= 100)
-        // Reads alone, which may be answered while the rest of the input is still to be looked at.
+        // Only reads, which may be answered before the rest of the input is parsed.
         bytes = (0..<1000).flatMap { number -> [UInt8] in
             let get = RESPClient.encoded([Array("get".utf8), Array("k\(number)".utf8)])
             return number % 300 == 299 ? get + Array("PING\r\n".utf8) : get
@@ -61,14 +61,14 @@ struct ConnectionTests {
         await server.stop()
     }
 
-    @Test("A client that ends its side behind a pipeline gets every reply, and nothing of its input is lost")
+    @Test("A client that half-closes after a pipeline gets every reply, and no input is lost")
     func halfClosed() async throws {
         var settings = RESPSettings()
         settings.batchCommands = 100
         let server = try await LocalRESPServer.start(settings: settings)
         for _ in 0..<Effort.of(2, thorough: 5) {
             let client = try RESPClient(server)
-            // More than one read takes.
+            // More than fits into one socket read.
             for _ in 0..<20 { client.raw((0..<500).flatMap { _ in Array("INCR counter\r\n".utf8) }) }
             client.raw("SET last one\r\nPING\r\n")
             shutdown(client.descriptor, Int32(SHUT_WR))
@@ -78,7 +78,7 @@ struct ConnectionTests {
             #expect(client.reply() == "PONG")
             #expect(client.reply() == "end")
         }
-        // Also what no socket's buffer holds.
+        // Also a reply that is larger than any socket buffer.
         let client = try RESPClient(server)
         client.raw("SETRANGE large 19999999 x\r\nGET large\r\n")
         shutdown(client.descriptor, Int32(SHUT_WR))
@@ -89,7 +89,7 @@ struct ConnectionTests {
     }
 
     @Test(
-        "A client that ends its side and waits for ever has gone: nothing is kept for it",
+        "A half-closed client that blocks forever is disconnected and cleaned up",
         arguments: [false, true]
     )
     func halfClosedWaiter(isLate: Bool) async throws {
@@ -97,7 +97,7 @@ struct ConnectionTests {
         let other = try RESPClient(server)
         #expect(other("PING") == "PONG")
         for command in ["BLPOP list 0", "WAIT 5 0"] {
-            // Its end may come before anybody knows that it has to wait.
+            // The half-close may arrive before the command is known to block.
             try await server.onLoop { broker, _ in broker.isHolding = isLate }
             let client = try RESPClient(server)
             client.send(command)
@@ -113,7 +113,7 @@ struct ConnectionTests {
     }
 
     @Test(
-        "Input that is no RESP is answered with Redis's error and closed",
+        "Invalid RESP gets Redis's error, and the connection is closed",
         arguments: [
             ("*3000000000\r\n", "-ERR Protocol error: invalid multibulk length"),
             ("*1\r\nfoo\r\n", "-ERR Protocol error: expected '$', got 'f'"),
@@ -134,7 +134,7 @@ struct ConnectionTests {
 
     // MARK: Handshake
 
-    @Test("HELLO chooses the protocol and says what Redis says")
+    @Test("HELLO negotiates the protocol and replies as Redis does")
     func hello() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -152,7 +152,7 @@ struct ConnectionTests {
         await server.stop()
     }
 
-    @Test("RESET leaves nothing of the former user to the next one of a pooled connection")
+    @Test("RESET leaks no state to the next user of a pooled connection")
     func reset() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -177,7 +177,7 @@ struct ConnectionTests {
         await server.stop()
     }
 
-    @Test("With a password nothing but AUTH and HELLO goes, and arguments are few and short")
+    @Test("Before authentication, only AUTH and HELLO are allowed, with few and short arguments")
     func password() async throws {
         var settings = RESPSettings()
         settings.password = Array("secret".utf8)
@@ -203,7 +203,7 @@ struct ConnectionTests {
         await server.stop()
     }
 
-    @Test("CLIENT: names, list, info, kill, ids unique and rising")
+    @Test("CLIENT: names, LIST, INFO, KILL, and unique increasing ids")
     func clients() async throws {
         let server = try await LocalRESPServer.start()
         let (a, b) = (try RESPClient(server), try RESPClient(server))
@@ -232,7 +232,7 @@ struct ConnectionTests {
         await server.stop()
     }
 
-    @Test("CLIENT PAUSE WRITE holds writes back and lets reads go")
+    @Test("CLIENT PAUSE WRITE delays writes but not reads")
     func pause() async throws {
         let server = try await LocalRESPServer.start()
         let (a, b) = (try RESPClient(server), try RESPClient(server))
@@ -246,7 +246,7 @@ struct ConnectionTests {
         await server.stop()
     }
 
-    @Test("QUIT answers and closes; what follows is not done")
+    @Test("QUIT replies and closes; later commands do not run")
     func quit() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -258,7 +258,7 @@ struct ConnectionTests {
         await server.stop()
     }
 
-    @Test("Above maxclients a connection is refused with Redis's words; a place that is freed is used again")
+    @Test("Above maxclients, connections get Redis's error; a freed slot is reused")
     func maxClients() async throws {
         var settings = RESPSettings()
         settings.maxClients = 2
@@ -311,14 +311,14 @@ struct ConnectionTests {
         await server.stop()
     }
 
-    @Test("the runbook's words act: CONFIG SET maxmemory, its policy, INFO memory")
+    @Test("CONFIG SET maxmemory and maxmemory-policy take effect and show in INFO memory")
     func memory() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
         let info = client("INFO memory")
         #expect(field(info, "maxmemory_policy") == "noeviction")
         #expect(field(info, "maxmemory") == "0")
-        // As programs do that look for room: so much above what is used now.
+        // Set the limit slightly above the current usage, as applications do.
         let used = try #require(field(info, "used_memory").flatMap { Int($0) })
         #expect(client("CONFIG SET maxmemory \(used + 100 * 1024)") == "OK")
         var count = 0
@@ -336,7 +336,7 @@ struct ConnectionTests {
         let after = try #require(field(client("INFO memory"), "used_memory").flatMap { Int($0) })
         #expect(after < used + 101 * 1024)
         var (size, evicted) = ("", 0)
-        // What is above the limit goes by and by, also between two questions.
+        // Eviction is gradual, and continues between two commands.
         while client("DBSIZE") != size {
             size = client("DBSIZE")
             evicted = try #require(field(client("INFO stats"), "evicted_keys").flatMap { Int($0) })
@@ -346,7 +346,7 @@ struct ConnectionTests {
         await server.stop()
     }
 
-    @Test("CONFIG SET refuses what would have no effect, and takes a value that is in force already")
+    @Test("CONFIG SET refuses changes that would have no effect, but accepts the current value")
     func configWithoutEffect() async throws {
         var settings = RESPSettings()
         settings.appendfsync = "everysec"
@@ -355,7 +355,7 @@ struct ConnectionTests {
         func set(_ name: String, _ value: String) -> String {
             client.call(["CONFIG", "SET", name, value].map { Array($0.utf8) })
         }
-        // What frameworks and test suites set on their way.
+        // What frameworks and test suites set at startup.
         for (name, value) in [
             ("save", ""), ("appendonly", "YES"), ("appendfsync", "everysec"), ("stop-writes-on-bgsave-error", "no"),
             ("notify-keyspace-events", "Ex"), ("protected-mode", "no"), ("auto-aof-rewrite-min-size", "64mb"),
@@ -375,7 +375,7 @@ struct ConnectionTests {
         await server.stop()
     }
 
-    /// What the node's disk does, by a test's will.
+    /// A fake disk that the test controls.
     private final class Disk: Sendable {
         struct State {
             var outcome = RESPSaveOutcome.done
@@ -402,7 +402,7 @@ struct ConnectionTests {
         }
     }
 
-    @Test("SAVE answers when the keys are on disk, BGSAVE when that has begun, and each says when it cannot be done")
+    @Test("SAVE replies when the keys are on disk, BGSAVE when saving has started; both report failures")
     func saving() async throws {
         let disk = Disk()
         let server = try await LocalRESPServer.start(actions: disk.actions)
@@ -417,7 +417,7 @@ struct ConnectionTests {
         #expect(client.reply() == "OK")
         disk.state.withLock { $0.outcome = .nothingHere }
         for command in ["SAVE", "BGSAVE", "BGREWRITEAOF"] {
-            #expect(client(command) == "-ERR this node has no copy of the keys to save: ask one that has")
+            #expect(client(command) == "-ERR this node has no replica of the keys to save: use a node that has one")
         }
         disk.state.withLock { $0.outcome = .failed }
         #expect(client("SAVE").hasPrefix("-ERR the keys could not be saved"))
@@ -466,7 +466,7 @@ struct ConnectionTests {
         await server.stop()
     }
 
-    @Test("CONFIG: patterns, several at once, all or none, sizes, and it acts")
+    @Test("CONFIG supports patterns, atomic updates and size units, and changes take effect")
     func config() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -497,7 +497,7 @@ struct ConnectionTests {
         await server.stop()
     }
 
-    @Test("SLOWLOG lists a slow command, in its bound")
+    @Test("SLOWLOG lists slow commands up to its maximum length")
     func slowlog() async throws {
         var settings = RESPSettings()
         settings.slowerThan = 0
@@ -517,7 +517,7 @@ struct ConnectionTests {
 
     // MARK: Blocking commands
 
-    @Test("BLPOP blocks its own connection alone, is counted, and leaves nothing behind when it goes")
+    @Test("BLPOP blocks only its own connection, is counted, and is cleaned up on disconnect")
     func blocking() async throws {
         let server = try await LocalRESPServer.start()
         let (a, b) = (try RESPClient(server), try RESPClient(server))
@@ -541,7 +541,7 @@ struct ConnectionTests {
         await server.stop()
     }
 
-    @Test("CLIENT UNBLOCK ends a wait by time-out or error")
+    @Test("CLIENT UNBLOCK ends a wait with a timeout or an error")
     func unblock() async throws {
         let server = try await LocalRESPServer.start()
         let (a, b) = (try RESPClient(server), try RESPClient(server))
@@ -576,7 +576,7 @@ struct ConnectionTests {
     // MARK: Outcomes
 
     @Test(
-        "What was certainly not done gets LOADING, which clients try again; an unknown outcome ends it"
+        "A definite failure gets a retryable LOADING error; a write in doubt closes the connection"
     )
     func outcomes() async throws {
         let server = try await LocalRESPServer.start()
@@ -598,7 +598,7 @@ struct ConnectionTests {
 
     // MARK: Replicas, limits, metrics
 
-    @Test("WAIT answers with the replicas in sync, at once or when its time is up")
+    @Test("WAIT returns the number of in-sync replicas, immediately or at its timeout")
     func wait() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -627,7 +627,7 @@ struct ConnectionTests {
         await server.stop()
     }
 
-    @Test("Unknown commands and bad arguments get Redis's errors and never cost the connection")
+    @Test("Unknown commands and bad arguments get Redis's errors and keep the connection open")
     func unknown() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -646,7 +646,7 @@ struct ConnectionTests {
                 "*", "0", "-1", "18446744073709551615", "nan", "", "LIST", "GET", "STREAMS", "BLOCK", "\u{0}\r\n",
                 "{a}",
             ]
-        // These end the connection, or are answered by other than one reply.
+        // These close the connection, or do not have exactly one reply.
         let never = [
             "quit", "monitor", "subscribe", "psubscribe", "ssubscribe", "unsubscribe", "punsubscribe", "sunsubscribe",
             "reply", "kill", "pause", "hello",

@@ -5,7 +5,7 @@ import Testing
 
 @Suite(.ownThread)
 struct CredentialTests {
-    @Test("nobody is the default user while it is locked", arguments: [RESPListenerKind.cluster, .sentinel])
+    @Test("nobody can log in as a locked default user", arguments: [RESPListenerKind.cluster, .sentinel])
     func locked(listenerRole: RESPListenerKind) async throws {
         var settings = RESPSettings()
         settings.locksDefaultUser = true

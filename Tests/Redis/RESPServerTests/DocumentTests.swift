@@ -3,7 +3,7 @@ import Foundation
 import RESPServer
 import Testing
 
-@Suite("The shim's document")
+@Suite("The Redis compatibility page")
 struct DocumentTests {
     @Test("docs/redis/compatibility.md lists every command, and no other")
     func commands() throws {

@@ -29,7 +29,7 @@ struct DrainTests {
         await server.stop()
     }
 
-    @Test("A wait is ended by the owner of the keys, and its connection after it")
+    @Test("The owner of the keys unblocks a client before its connection is closed")
     func blocked() async throws {
         let server = try await LocalRESPServer.start()
         let waiting = try RESPClient(server)
@@ -44,7 +44,7 @@ struct DrainTests {
     }
 
     @Test(
-        "What is under way is answered before its connection closes",
+        "Commands in flight are answered before their connection closes",
         arguments: [("SET a 1", "OK"), ("PUBLISH a 1", ":0"), ("SUBSCRIBE a", "[subscribe a :1]")]
     )
     func underWay(command: String, answer: String) async throws {
@@ -78,7 +78,7 @@ struct DrainTests {
         await server.stop()
     }
 
-    @Test("Who stays in a transaction is cut off when the time is over")
+    @Test("A client that stays in a transaction is cut off at the deadline")
     func cut() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)

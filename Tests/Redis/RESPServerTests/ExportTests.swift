@@ -57,13 +57,13 @@ import Testing
         await server.stop()
     }
 
-    @Test("a redis-server that would follow as a replica is told that it cannot")
+    @Test("a redis-server that tries to replicate is refused")
     func replicas() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
         #expect(client("REPLCONF listening-port 6380") == "OK")
         #expect(client("PSYNC ? -1").hasPrefix("-ERR "))
-        #expect(client("SYNC").hasPrefix("-ERR no changes are sent to Redis's replicas"))
+        #expect(client("SYNC").hasPrefix("-ERR Redis replicas are not supported"))
         #expect(client("REPLCONF nonsense 1").hasPrefix("-ERR Unrecognized REPLCONF option"))
         await server.stop()
     }

@@ -7,15 +7,15 @@ import Testing
 
 @testable import RESPServer
 
-@Suite("Commands under way", .ownThread)
+@Suite("Commands in flight", .ownThread)
 struct FlightTests {
-    /// Returns when the shim has read what clients sent before, as far as it may.
+    /// Returns once the server has read as much of the clients' input as backpressure allows.
     private func settle(_ server: LocalRESPServer) throws {
         let other = try RESPClient(server)
         for _ in 0..<3 { #expect(other("ECHO x") == "x") }
     }
 
-    @Test("Writes follow each other without waiting; reads behind them see them; what is of another kind waits")
+    @Test("Writes are pipelined, later reads see them, and other kinds of commands wait")
     func kinds() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -33,7 +33,7 @@ struct FlightTests {
         try await server.onLoop { broker, _ in broker.release() }
         for answer in ["OK", ":2", "2", "OK", ":0", "PONG", "OK"] { #expect(client.reply() == answer) }
 
-        // A write must not overtake a read, which is answered beside the log.
+        // A write must not overtake a read that bypasses the log.
         try await server.onLoop { broker, _ in broker.isHolding = true }
         client.send("GET a")
         while try await metrics().batchesReadOnly < 1 {}
@@ -47,7 +47,7 @@ struct FlightTests {
         await server.stop()
     }
 
-    @Test("Answers are taken in the order of their requests, whatever order they come in, and nothing of them stays")
+    @Test("Answers are consumed in request order, whatever order they arrive in, and none is retained")
     func table() {
         var flight = Flight<String, Int>()
         func answer(_ number: UInt64, _ answer: Int) -> Bool { flight.answer(number, answer) }
@@ -62,13 +62,13 @@ struct FlightTests {
         #expect(answer(2, 22))
         #expect(flight.next()?.answer == 22 && flight.next()?.answer == 33)
         #expect(flight.isEmpty && flight.bytes == 0)
-        // Numbers that others have used lie between.
+        // Other kinds of requests have used the numbers in between.
         flight.add("request 9", number: 9, bytes: 5, answer: 99)
         #expect(flight.taken == 1 && !answer(3, 0))
         #expect(flight.next()! == (request: "request 9", answer: 99, bytes: 5))
     }
 
-    @Test("A client that wrote once and only reads from then on is answered beside the log again")
+    @Test("A client that writes once and then only reads goes back to bypassing the log")
     func readsReturn() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -91,7 +91,7 @@ struct FlightTests {
         await server.stop()
     }
 
-    @Test("The rest of a command is read while others are under way", arguments: ["PUBLISH", "SET"])
+    @Test("The rest of a command is read while others are in flight", arguments: ["PUBLISH", "SET"])
     func pieces(command: String) async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -107,7 +107,7 @@ struct FlightTests {
     }
 
     @Test(
-        "What is under way has a bound for each connection and for all; what has no room waits, unrefused"
+        "Bytes in flight are limited per connection and in total; excess commands wait and do not fail"
     )
     func bounds() async throws {
         var settings = RESPSettings()
@@ -130,14 +130,14 @@ struct FlightTests {
         #expect((1...9).contains(seen.batches))
         #expect((3...30).contains(seen.publishes))
         #expect(bytes <= 20_000 + 6 * 1500)
-        // What is gathered meanwhile comes in larger units.
+        // What is gathered meanwhile comes in larger batches.
         try await server.onLoop { broker, _ in broker.release() }
         for (number, client) in clients.enumerated() {
             for count in 1...100 { #expect(client.reply() == (number % 2 == 0 ? ":\(count)" : ":0")) }
         }
         #expect(try await server.onLoop { _, edge in edge.bytesUnderWay } == 0)
 
-        // Who goes leaves his share to the others.
+        // A client that disconnects frees its share of the budget.
         try await server.onLoop { broker, _ in broker.isHolding = true }
         clients[0].send("SET a 1")
         clients[1].send("PUBLISH a 1")
@@ -149,7 +149,7 @@ struct FlightTests {
         await server.stop()
     }
 
-    @Test("Who publishes without a pause to his own channel hears his messages behind their replies, and soon")
+    @Test("A client that keeps publishing to its own channel gets each message soon after its reply")
     func ownMessages() async throws {
         var settings = RESPSettings()
         settings.publishesUnderWay = 8
@@ -173,7 +173,7 @@ struct FlightTests {
     }
 
     @Test(
-        "A pipeline is answered as its commands are one by one, however it is cut and whatever waits for what",
+        "A pipeline gets the same replies as sequential commands, however it is split or delayed",
         arguments: [1, 3]
     )
     func likeOneByOne(keyPartitions: Int) async throws {

@@ -4,7 +4,7 @@ import Testing
 
 @testable import RESPServer
 
-@Suite("What one user leaves to the next", .ownThread)
+@Suite("Reused connections and slots", .ownThread)
 struct LeftoverTests {
     @Test("After RESET a connection has to authenticate again")
     func authentication() async throws {
@@ -19,7 +19,7 @@ struct LeftoverTests {
         await server.stop()
     }
 
-    @Test("After RESET messages come in the protocol that replies have")
+    @Test("After RESET, messages use the same protocol version as replies")
     func messages() async throws {
         let server = try await LocalRESPServer.start()
         let (client, other) = (try RESPClient(server), try RESPClient(server))
@@ -31,7 +31,7 @@ struct LeftoverTests {
         await server.stop()
     }
 
-    @Test("After RESET, and when it has gone, a monitor is shown nothing, and commands are not looked at for it")
+    @Test("Monitoring stops, along with its overhead, after RESET or a disconnect")
     func monitor() async throws {
         let server = try await LocalRESPServer.start()
         let other = try RESPClient(server)
@@ -57,7 +57,7 @@ struct LeftoverTests {
         await server.stop()
     }
 
-    @Test("A client that takes the place of one that has gone gets its messages in its own protocol")
+    @Test("A client that reuses a session slot gets messages in its own protocol version")
     func place() async throws {
         let server = try await LocalRESPServer.start()
         let other = try RESPClient(server)
@@ -72,7 +72,7 @@ struct LeftoverTests {
         await server.stop()
     }
 
-    @Test("An answer that comes when its client has gone is not given to the one in its place")
+    @Test("A late answer does not reach the next client in the same slot")
     func lateAnswer() async throws {
         let server = try await LocalRESPServer.start()
         let other = try RESPClient(server)
@@ -91,7 +91,7 @@ struct LeftoverTests {
         await server.stop()
     }
 
-    @Test("A channel that gets the number of one that nobody is subscribed to any more keeps its own name")
+    @Test("A channel that reuses a room id keeps its own name")
     func channelNumber() async throws {
         let server = try await LocalRESPServer.start()
         let (client, other) = (try RESPClient(server), try RESPClient(server))

@@ -3,7 +3,7 @@ import OwnThread
 import RESPServer
 import Testing
 
-@Suite("Faces", .ownThread)
+@Suite("Listener roles", .ownThread)
 struct ListenerRoleTests {
     /// Three nodes, of which the first is this one.
     static func topology(owners: [Int?]) -> RESPTopology {
@@ -27,7 +27,7 @@ struct ListenerRoleTests {
         return RESPTopology(nodes: nodes, me: 0, partitions: partitions, epoch: 9)
     }
 
-    @Test("The cluster face: topology, MOVED, CROSSSLOT, a slot without an owner")
+    @Test("The cluster listener: topology, MOVED, CROSSSLOT, and a slot without an owner")
     func cluster() async throws {
         let server = try await LocalRESPServer.start(keyPartitions: 3, faces: [.cluster])
         let client = try RESPClient(server)
@@ -36,7 +36,8 @@ struct ListenerRoleTests {
         let me = String(repeating: "0", count: 40)
         #expect(client("CLUSTER MYID") == me)
         #expect(client("CLUSTER KEYSLOT {a}b") == client("CLUSTER KEYSLOT a"))
-        // Clients take a node for either a master or a replica: the second is a master, and nobody's replica.
+        // To clients, a node is either a master or a replica. The second node is a master, so it is not listed as a
+        // replica.
         let second = "[10.0.0.2 :6479 \(String(repeating: "1", count: 40)) []]"
         let third = "[10.0.0.3 :6479 \(String(repeating: "2", count: 40)) []]"
         #expect(
@@ -91,7 +92,7 @@ struct ListenerRoleTests {
             "foo{{bar}}zap": "{bar", "foo{bar}{zap}": "bar", "foo{bar": "foo{bar", "foo}bar{": "foo}bar{",
         ]
         for (key, part) in hashed { #expect(slot(Array(key.utf8)) == expected(Array(part.utf8)), "\(key)") }
-        // Commands go by the same map.
+        // Commands use the same slot mapping.
         #expect(client("MSET {t}a 1 b{t} 2 {t} 3 t 4") == "OK")
         #expect(client("MSET {t}a 1 {u}a 2") == "-CROSSSLOT Keys in request don't hash to the same slot")
         let home = slot(Array("t".utf8)).dropFirst()
@@ -99,7 +100,7 @@ struct ListenerRoleTests {
         await server.stop()
     }
 
-    @Test("With proxying a cluster face answers for all keys; several key partitions look like one server")
+    @Test("A proxying cluster listener serves all keys; several key partitions look like one server")
     func proxying() async throws {
         let server = try await LocalRESPServer.start(
             keyPartitions: 3,
@@ -133,7 +134,7 @@ struct ListenerRoleTests {
         await server.stop()
     }
 
-    @Test("after READONLY a replica of the cluster face serves reads, and says in every way that it is one")
+    @Test("after READONLY, a cluster replica serves reads, and it reports its role consistently")
     func replica() async throws {
         let server = try await LocalRESPServer.start(faces: [.cluster, .standalone])
         let (client, plain) = (try RESPClient(server), try RESPClient(server.port(1)))
@@ -168,7 +169,7 @@ struct ListenerRoleTests {
         #expect(plain("HELLO 2").contains("role master"))
         #expect(plain("INFO replication").contains("role:master\r\nconnected_slaves:2\r\nmaster_failover_state"))
 
-        // The owner knows how far the others are.
+        // The owner knows the replicas' offsets.
         server.node.setTopology(ListenerRoleTests.topology(owners: [0]))
         let second = RESPReplication.Replica(id: String(repeating: "1", count: 40), offset: 70, lag: 3)
         server.node.setReplication(RESPReplication(offset: 78, replicas: [second]))
@@ -180,7 +181,7 @@ struct ListenerRoleTests {
         await server.stop()
     }
 
-    @Test("Sentinel clients are sent to ports where a node says that it is a replica, and takes no writes")
+    @Test("Sentinel lists replica ports that report the replica role and refuse writes")
     func sentinelReplica() async throws {
         var settings = RESPSettings()
         settings.replicaPortOffset = 1000
@@ -200,7 +201,7 @@ struct ListenerRoleTests {
             #expect(client(command) == "-READONLY You can't write against a read only replica.")
         }
         #expect(client("SELECT 3") == "OK")
-        // Nobody owns the keys for a while, and then this node.
+        // The keys have no owner for a while, and then this node takes over.
         server.node.setTopology(ListenerRoleTests.topology(owners: [nil]))
         #expect(client("ROLE") == "[slave 10.0.0.2 :6379 connect :0]")
         server.node.setTopology(ListenerRoleTests.topology(owners: [0]))
@@ -231,7 +232,7 @@ struct ListenerRoleTests {
     }
 
     @Test(
-        "who follows the addresses that a port names finds a master or a replica, as it was told",
+        "every advertised address has the role that it was advertised with",
         arguments: [0, 1000]
     )
     func onePicture(replicaPortOffset: Int) async throws {
@@ -329,7 +330,7 @@ struct ListenerRoleTests {
         await server.stop()
     }
 
-    @Test("The Sentinel face names the owner and tells of a new one")
+    @Test("The Sentinel listener reports the owner and announces a new one")
     func sentinel() async throws {
         let server = try await LocalRESPServer.start(faces: [.sentinel])
         server.node.setTopology(ListenerRoleTests.topology(owners: [0]))
@@ -353,7 +354,7 @@ struct ListenerRoleTests {
         #expect(listener.reply() == "[message +switch-master mymaster 10.0.0.1 6379 10.0.0.2 6379]")
         #expect(listener.reply() == "[pmessage * +switch-master mymaster 10.0.0.1 6379 10.0.0.2 6379]")
         #expect(client("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster") == "[10.0.0.2 6379]")
-        // Nobody has the keys for a while; then the former owner again, or another one.
+        // The keys have no owner for a while. Then the previous owner returns, or another one takes over.
         server.node.setTopology(ListenerRoleTests.topology(owners: [nil]))
         server.node.setTopology(ListenerRoleTests.topology(owners: [1]))
         server.node.setTopology(ListenerRoleTests.topology(owners: [nil]))

@@ -28,7 +28,7 @@ struct LongCommandTests {
         send(["EXEC"])
         #expect((0..<4).map { _ in client.reply() } == ["OK", "QUEUED", "QUEUED", "QUEUED"])
         #expect(client.reply() == "[:18000002 OK :2000000]")
-        // What the key partition refuses, it refuses as usual.
+        // Errors from the key partition are reported as usual.
         send(["LPUSH", "before"], long)
         #expect(client.reply().hasPrefix("-WRONGTYPE"))
         await server.stop()
@@ -38,7 +38,7 @@ struct LongCommandTests {
         RESPClient.encoded(words.map { Array($0.utf8) } + [value])
     }
 
-    @Test("What a client has sent of a long command goes with the transaction, or with the client")
+    @Test("Staged parts of a long command are dropped with their transaction or client")
     func givenUp() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -72,7 +72,7 @@ struct LongCommandTests {
         await server.stop()
     }
 
-    @Test("Long reads in a transaction, and many long commands at once, get their answers")
+    @Test("Long reads in a transaction and many concurrent long commands get their replies")
     func together() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)

@@ -4,7 +4,7 @@ import OwnThread
 import RESPServer
 import Testing
 
-/// Replies that clients do not read at once.
+/// Replies that clients do not read immediately.
 @Suite(.ownThread) struct OutputTests {
     @Test("A client gets replies of any length. While it leaves too much unread, its next commands wait")
     func unreadReplies() async throws {
@@ -27,7 +27,7 @@ import Testing
         }
         // How many replies the kernel takes depends on how its buffers grow: 17, 23 and more than 24 were seen.
         #expect(try #require(Int(count)) < rounds - 5)
-        // Like `nc`, which says at once that it has nothing more to send.
+        // Half-close immediately, as `nc` does.
         shutdown(slow.descriptor, Int32(SHUT_WR))
         for number in 1...rounds {
             #expect(slow.reply().utf8.count >= 300_000)

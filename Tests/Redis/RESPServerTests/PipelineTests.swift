@@ -5,7 +5,7 @@ import Testing
 
 @testable import RESPServer
 
-/// Drives a pipeline as a connection does, and writes down what it is told to do.
+/// Drives a pipeline as a connection does, and records the resulting actions.
 private struct Driver {
     struct Request: Equatable {
         var number: UInt64
@@ -116,7 +116,7 @@ private struct Driver {
 }
 
 @Suite struct PipelineTests {
-    @Test("Commands of one packet travel as one unit, and replies leave in the order of the units")
+    @Test("Commands from one packet form one batch, and replies follow the order of the batches")
     func order() {
         var driver = Driver()
         driver.receive("set1", "get1")
@@ -128,7 +128,7 @@ private struct Driver {
         #expect(driver.pipeline.isIdle && driver.budget.bytes == 0)
     }
 
-    @Test("A read is alone beside the log, follows a write through it, and does not stay in it")
+    @Test("A read bypasses the log when alone, uses it after a write, and then bypasses it again")
     func reads() {
         var driver = Driver()
         driver.receive("get1")
@@ -145,7 +145,7 @@ private struct Driver {
         #expect(driver.sent.map(\.bypassesLog) == [true, false, false, true])
     }
 
-    @Test("Beyond the limit of units, commands gather; beyond that of a unit, the input waits until it has left")
+    @Test("At the limit of batches in flight, commands accumulate; once that batch is full, input waits")
     func gathering() {
         var driver = Driver { ($0.batchesInFlight, $0.batchCommands) = (2, 3) }
         for name in ["a", "b", "c", "d"] { driver.receive(name) }
@@ -170,7 +170,7 @@ private struct Driver {
     }
 
     @Test(
-        "The connection is closed if a write may have been made, and else the commands are refused",
+        "A write in doubt closes the connection; other failures refuse the commands",
         arguments: [
             ("set", Result<KeyOutcome, RequestError>.failure(.timeout), "close"), ("set", .success(.unknown), "close"),
             ("set", .failure(.noQuorum), "refuse set"), ("get", .failure(.timeout), "refuse get"),
@@ -183,7 +183,7 @@ private struct Driver {
         #expect(driver.answer(1, result) == [action])
     }
 
-    @Test("A transaction goes on with its replies, and has no second chance if they are lost")
+    @Test("A transaction continues with its replies, and is not retried if they are lost")
     func transactions() {
         for (outcome, action) in [(KeyOutcome.replied([]), "transaction"), (.unknown, "close")] {
             var driver = Driver()
@@ -196,7 +196,7 @@ private struct Driver {
     }
 
     @Test(
-        "A blocked command gets its reply, also if that overtakes the news that it has blocked",
+        "A blocked command gets its reply even if it overtakes the notification that it has blocked",
         arguments: [false, true]
     )
     func blocking(isEarly: Bool) {
@@ -217,7 +217,7 @@ private struct Driver {
         #expect(driver.pipeline.isIdle && driver.pipeline.ticket == nil)
     }
 
-    @Test("A write waits for room in the shard, once in the queue, while a read that is alone does not")
+    @Test("A write queues once for the shard's capacity, but a lone read does not wait")
     func room() {
         var driver = Driver { $0.nodeBytesUnderWay = 2000 }
         driver.budget.spend(1500)
@@ -232,12 +232,12 @@ private struct Driver {
         #expect(driver.sent.last?.commands == ["a", "b"])
     }
 
-    @Test("Nothing overtakes a unit that waits for room while the connection is still queued for an earlier one")
+    @Test("Nothing overtakes a waiting batch while the connection is still queued for an earlier one")
     func stillQueued() {
         var driver = Driver { $0.nodeBytesUnderWay = 2000 }
         driver.budget.spend(1500)
         driver.receive("a")
-        // The queue stands still behind a larger unit of another connection, while more input sends this one.
+        // Another connection's larger batch blocks the queue, while new input causes this one to be sent.
         driver.budget.refund(1500)
         driver.receive("b")
         #expect(driver.answer(1) == ["a", "b"])
@@ -247,7 +247,7 @@ private struct Driver {
         #expect(driver.timesQueued == 1)
     }
 
-    @Test("A command that may block stays alone in its unit while that waits for room")
+    @Test("A command that may block stays alone in its batch while waiting for capacity")
     func blockerWithoutRoom() {
         var driver = Driver { $0.nodeBytesUnderWay = 2000 }
         driver.budget.spend(1500)
@@ -259,7 +259,7 @@ private struct Driver {
         #expect(driver.sent.map(\.commands) == [["pop"]])
     }
 
-    @Test("Publishes follow each other up to the limit, and reading resumes when half of it is free")
+    @Test("Publishes are pipelined up to the limit, and reading resumes at half of it")
     func publishes() {
         var driver = Driver { $0.publishesUnderWay = 4 }
         #expect((0..<5).map { _ in driver.publish() } == [true, true, true, true, false])
@@ -268,13 +268,13 @@ private struct Driver {
         #expect(driver.resumes() == false)
         #expect(driver.answerPublish(2) == [2, 3])
         #expect(driver.resumes() == true)
-        #expect(driver.publish(holdsMessages: true) == false, "its messages would be held back for ever")
+        #expect(driver.publish(holdsMessages: true) == false, "its messages would be held back forever")
         #expect(driver.resumes() == false)
         driver.answerPublish(4)
         #expect(driver.resumes() == true)
     }
 
-    @Test("Invalidations follow the newest unit, even one that is only gathered")
+    @Test("Invalidations follow the newest batch, even one that has not been sent")
     func invalidations() {
         var driver = Driver()
         #expect(driver.pipeline.newestBatch == nil && driver.pipeline.answeredBatches == .max)
@@ -285,7 +285,7 @@ private struct Driver {
         #expect(driver.pipeline.newestBatch == 2 && driver.pipeline.answeredBatches == 1)
     }
 
-    @Test("A closed pipeline has given its bytes back, ignores answers, and keeps no wait")
+    @Test("A closed pipeline refunds its budget, ignores answers, and waits for nothing")
     func closing() {
         var driver = Driver()
         driver.receive("a")
@@ -299,7 +299,7 @@ private struct Driver {
     }
 
     @Test(
-        "Whatever the order of input, answers and room, every command is answered once and in order",
+        "Every command is answered once and in order, however input, answers and capacity interleave",
         arguments: 1...30
     )
     func anyOrder(seed: UInt64) {

@@ -8,7 +8,7 @@ import Testing
 
 @Suite("Channels", .ownThread)
 struct PubSubTests {
-    @Test("What is published reaches subscribers of either protocol; browsers' messages come as their payload")
+    @Test("Messages reach RESP2 and RESP3 subscribers; browsers' messages arrive as plain payloads")
     func bridge() async throws {
         let server = try await LocalRESPServer.start()
         let (two, three, publisher) = (try RESPClient(server), try RESPClient(server), try RESPClient(server))
@@ -27,7 +27,7 @@ struct PubSubTests {
         await server.stop()
     }
 
-    @Test("Acknowledgements: one per name, duplicates too, with Redis's counts; none left gives a nil")
+    @Test("Each name is acknowledged with Redis's count, duplicates too; without names, a nil is sent")
     func acknowledgements() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -46,7 +46,7 @@ struct PubSubTests {
         await server.stop()
     }
 
-    @Test("A subscription to thousands of channels asks for a part at a time, and is acknowledged in order")
+    @Test("A subscription to thousands of channels is made in windows, and acknowledged in order")
     func manyChannels() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -58,7 +58,7 @@ struct PubSubTests {
         await server.stop()
     }
 
-    @Test("Thousands of channels are left over several ticks, and the next command waits", arguments: [false, true])
+    @Test("Unsubscribing from many channels takes several ticks; the next command waits", arguments: [false, true])
     func leavingMany(byReset: Bool) async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -77,7 +77,7 @@ struct PubSubTests {
         await server.stop()
     }
 
-    @Test("A RESP2 subscriber may only do what Redis lets it; PING answers as a push")
+    @Test("A RESP2 subscriber is restricted as in Redis, and PING replies in message form")
     func subscriberMode() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -97,7 +97,7 @@ struct PubSubTests {
         await server.stop()
     }
 
-    @Test("One copy for the channel and one for each pattern that matches, in the publisher's order")
+    @Test("A message is delivered once per channel and matching pattern, in publish order")
     func patterns() async throws {
         let server = try await LocalRESPServer.start()
         let (client, publisher) = (try RESPClient(server), try RESPClient(server))
@@ -133,7 +133,7 @@ struct PubSubTests {
         await server.stop()
     }
 
-    @Test("A publish that is refused at once is answered in its turn")
+    @Test("An immediate refusal of a publish keeps its position among the replies")
     func refusedInTurn() async throws {
         let server = try await LocalRESPServer.start()
         let publisher = try RESPClient(server)
@@ -191,7 +191,7 @@ struct PubSubTests {
         await server.stop()
     }
 
-    @Test("Shard channels are apart from channels; their names are out of clients' reach")
+    @Test("Shard channels are separate from channels, and their internal names are reserved")
     func shardChannels() async throws {
         let server = try await LocalRESPServer.start()
         let (a, b, publisher) = (try RESPClient(server), try RESPClient(server), try RESPClient(server))
@@ -210,7 +210,7 @@ struct PubSubTests {
         await server.stop()
     }
 
-    @Test("PUBSUB says what is subscribed")
+    @Test("PUBSUB reports the current subscriptions")
     func questions() async throws {
         let server = try await LocalRESPServer.start()
         let (a, b, c) = (try RESPClient(server), try RESPClient(server), try RESPClient(server))
@@ -231,7 +231,7 @@ struct PubSubTests {
         await server.stop()
     }
 
-    @Test("A subscriber that goes leaves no subscription behind")
+    @Test("A subscriber that disconnects leaks no subscription")
     func gone() async throws {
         let server = try await LocalRESPServer.start()
         let other = try RESPClient(server)
@@ -250,7 +250,7 @@ struct PubSubTests {
     }
 
     @Test(
-        "A client that goes while its subscriptions are under way leaves none behind",
+        "A client that disconnects with subscriptions in flight leaks none",
         arguments: ["PSUBSCRIBE", "SUBSCRIBE", "SSUBSCRIBE"]
     )
     func goneEarly(command: String) async throws {
@@ -271,7 +271,7 @@ struct PubSubTests {
         await server.stop()
     }
 
-    @Test("Names and numbers of subscriptions have bounds")
+    @Test("Channel names and the number of subscriptions are limited")
     func bounds() async throws {
         var settings = RESPSettings()
         settings.subscriptions = 2
@@ -289,7 +289,7 @@ struct PubSubTests {
         await server.stop()
     }
 
-    @Test("Who gives one pattern up goes on to get what matches the others")
+    @Test("Unsubscribing from one pattern does not affect the others")
     func patternGivenUp() async throws {
         let server = try await LocalRESPServer.start()
         let (client, publisher) = (try RESPClient(server), try RESPClient(server))
@@ -304,7 +304,7 @@ struct PubSubTests {
         await server.stop()
     }
 
-    @Test("A subscription that the broker ended is made again, without a word", arguments: ["SUBSCRIBE", "SSUBSCRIBE"])
+    @Test("A subscription that the broker ends is silently renewed", arguments: ["SUBSCRIBE", "SSUBSCRIBE"])
     func renewed(command: String) async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -312,7 +312,7 @@ struct PubSubTests {
         let publisher = try RESPClient(server)
         let isSharded = command == "SSUBSCRIBE"
         try await server.onLoop { broker, _ in
-            // The first client's.
+            // The first client's session.
             let session = SessionID(slot: 0, generation: 0)
             let room = RoomName((isSharded ? ChannelName.shardPrefix : []) + Array("c".utf8))
             #expect(broker.unsubscribe(session, room: room))
@@ -350,14 +350,14 @@ struct PubSubTests {
         let server = try await LocalRESPServer.start(settings: settings)
         let (lazy, publisher) = (try RESPClient(server, receiveBuffer: 4096), try RESPClient(server))
         #expect(lazy("SUBSCRIBE c") == "[subscribe c :1]")
-        // More than the kernel takes.
+        // More than the kernel buffers.
         let text = String(repeating: "x", count: 1_000_000)
         for _ in 0..<8 { #expect(publisher("PUBLISH c \(text)") == ":1") }
         for _ in 0..<8 { #expect(lazy.reply() == "[message c \(text)]") }
         await server.stop()
     }
 
-    @Test("A subscriber that stays above the soft limit for its time is closed")
+    @Test("A subscriber that stays above the soft limit for too long is closed")
     func slowForLong() async throws {
         var settings = RESPSettings()
         settings.pubsubOutput = RESPSettings.OutputLimit(hard: 0, soft: 1 << 20, seconds: 1)
@@ -376,7 +376,7 @@ struct PubSubTests {
         await server.stop()
     }
 
-    @Test("A message that is larger than its room takes is refused with the limit, and reaches nobody")
+    @Test("A message above its room's size limit is refused with that limit, and reaches nobody")
     func largeMessages() async throws {
         var settings = RESPSettings()
         let big = (prefix: Array("big:".utf8), bytes: 2000)

@@ -8,7 +8,7 @@ final class RESPClient: @unchecked Sendable {
     var showsBytes = false
     private var input: [UInt8] = []
     private var position = 0
-    /// The connection is open, and nothing has come for as long as the client waits.
+    /// The connection is open, but the last read timed out.
     private var hasWaited = false
 
     struct Failure: Error {
@@ -65,7 +65,7 @@ final class RESPClient: @unchecked Sendable {
         return bytes
     }
 
-    /// Words, without quotes.
+    /// Sends space-separated arguments. Quoting is not supported.
     func send(_ line: String) {
         raw(RESPClient.encoded(line.split(separator: " ").map { Array($0.utf8) }))
     }
@@ -135,8 +135,8 @@ final class RESPClient: @unchecked Sendable {
         return bytes
     }
 
-    /// `OK`, `-ERR …`, `:1`, `text`, `nil`, `[a b]`, `{k v}`, `~[a]`, `>[a b]`, `,1.5`; `end` when the connection is;
-    /// `silence` when nothing comes.
+    /// `OK`, `-ERR …`, `:1`, `text`, `nil`, `[a b]`, `{k v}`, `~[a]`, `>[a b]`, `,1.5`; `end` if the connection is
+    /// closed; `silence` after a timeout.
     func reply() -> String {
         guard let kind = byte(), let head = line() else { return hasWaited ? "silence" : "end" }
         switch kind {
@@ -169,7 +169,7 @@ final class RESPClient: @unchecked Sendable {
         return open + parts.joined(separator: " ") + close
     }
 
-    /// Nothing is to be read at this moment.
+    /// No input is available right now.
     var isSilent: Bool {
         guard position >= input.count else { return false }
         var one: UInt8 = 0

@@ -6,7 +6,7 @@ import RESPServer
 import Rooms
 import Testing
 
-/// What the operator hears of clients that are turned away.
+/// What is logged about refused clients.
 @Suite(.ownThread) final class RefusalTests: Sendable {
     private let lines = Lock<[String]>([])
 
@@ -28,7 +28,7 @@ import Testing
         await server.stop()
     }
 
-    @Test("Each refusal is counted and told with who and why, but without passwords and keys")
+    @Test("Each refusal is counted and logged with client and reason, but without passwords or keys")
     func reasons() async throws {
         var settings = RESPSettings()
         (settings.password, settings.maxClients) = (Array("secret".utf8), 1)
@@ -41,12 +41,12 @@ import Testing
         client.raw("*x\r\n")
         #expect(client.reply().hasPrefix("-ERR Protocol error"))
         let wanted = [
-            "credentials address: it has sent GET before AUTH",
-            #"credentials address: wrong password for the user "default", or it is off"#,
-            "credentials address: there is no such user",
-            #"permission address, user "ann": it may not run "del""#,
-            #"permission address, user "ann": it may not use a key, which ACL LOG names"#,
-            #"permission address, user "ann": it may not run "del""#,
+            "credentials address: sent GET before AUTH",
+            #"credentials address: wrong password for the user "default", or it is disabled"#,
+            "credentials address: no such user",
+            #"permission address, user "ann": no permission to run "del""#,
+            #"permission address, user "ann": no permission for a key (see ACL LOG)"#,
+            #"permission address, user "ann": no permission to run "del""#,
             "limit address: resp.max_clients = 1 clients are connected",
             #"request address, user "ann": "ERR Protocol error: invalid multibulk length""#,
         ]
@@ -55,7 +55,7 @@ import Testing
         await server.stop()
     }
 
-    @Test("A subscriber that is closed as slow is told of once, with the setting that it has exceeded")
+    @Test("A slow subscriber is logged once, with the setting that it exceeded")
     func slow() async throws {
         var settings = RESPSettings()
         settings.pubsubOutput = RESPSettings.OutputLimit(hard: 100_000, soft: 0, seconds: 0)
@@ -64,13 +64,13 @@ import Testing
         #expect(lazy("SUBSCRIBE c") == "[subscribe c :1]")
         let text = String(repeating: "x", count: 500_000)
         for _ in 0..<100 where lines.withLock({ $0.isEmpty }) { _ = publisher("PUBLISH c \(text)") }
-        let wanted = #"slow address, user "default": it reads too slowly for resp.subscriber_buffer"#
+        let wanted = #"slow address, user "default": reads too slowly and exceeded resp.subscriber_buffer"#
         #expect(lines.withLock { $0 } == [wanted])
         withExtendedLifetime(lazy) {}
         await server.stop()
     }
 
-    @Test("RESET does not make a user the default user without that one's password")
+    @Test("RESET does not bypass the default user's password")
     func resetWithPassword() async throws {
         var settings = RESPSettings()
         settings.password = Array("secret".utf8)
@@ -82,7 +82,7 @@ import Testing
         await server.stop()
     }
 
-    @Test("A script may use no other channels than its user", arguments: ["publish", "spublish"])
+    @Test("A script may only use its user's channels", arguments: ["publish", "spublish"])
     func channelsOfScripts(_ command: String) async throws {
         let server = try await start(RESPSettings())
         let client = try RESPClient(server)
@@ -93,7 +93,7 @@ import Testing
         await server.stop()
     }
 
-    @Test("A PUBLISH that may have been made gets no error, after which the client would repeat it")
+    @Test("A PUBLISH in doubt gets no error, because the client would retry it")
     func unknownOutcome() async throws {
         let server = try await start(RESPSettings())
         try await server.onLoop { broker, _ in broker.failure = .timeout }
@@ -110,7 +110,7 @@ import Testing
         #expect(monitor("MONITOR") == "OK")
         let text = String(repeating: "x", count: 200_000)
         for _ in 0..<100 where lines.withLock({ $0.isEmpty }) { _ = client("SET k \(text)") }
-        #expect(lines.withLock { $0 } == [#"slow address, user "default": it reads too slowly for resp.output_buffer"#])
+        #expect(lines.withLock { $0 } == [#"slow address, user "default": reads too slowly and exceeded resp.output_buffer"#])
         withExtendedLifetime(monitor) {}
         await server.stop()
     }

@@ -9,7 +9,7 @@ import Testing
 
 @testable import RESPServer
 
-@Suite("Scripts through the shim", .ownThread)
+@Suite("Scripts through the RESP server", .ownThread)
 struct ScriptTests {
     private static func words(_ words: String...) -> [[UInt8]] { words.map { Array($0.utf8) } }
 
@@ -77,12 +77,12 @@ struct ScriptTests {
         "return {redis.LOG_DEBUG, redis.LOG_VERBOSE, redis.LOG_NOTICE, redis.LOG_WARNING}",
         "return redis.acl_check_cmd('get', 'a')", "return redis.acl_check_cmd('nosuch')",
         "return redis.acl_check_cmd()",
-        // First lines.
+        // Shebang lines.
         "#!lua\nreturn redis.call('get', 'l')", "#!lua flags=no-writes\nreturn redis.call('set', 'a', 'b')",
         "#!lua flags=x\nreturn 1", "#!foo\nreturn 1", "#!lua x\nreturn 1", "#!lua",
     ]
 
-    @Test("scripts are answered as by redis-server", .enabled(if: RedisProcess.isInstalled), arguments: [2, 3])
+    @Test("scripts get the same replies as on redis-server", .enabled(if: RedisProcess.isInstalled), arguments: [2, 3])
     func comparison(_ version: Int) async throws {
         let redis = try RedisProcess(port: 9800 + Int(getpid() % 1000))
         defer { redis.stop() }
@@ -115,7 +115,7 @@ struct ScriptTests {
         "'setrange', '$k', $n, '$v'", "'select', $n", "'nosuch', '$k'", "'get'",
     ]
 
-    @Test("random scripts are answered as by redis-server", .enabled(if: RedisProcess.isInstalled))
+    @Test("random scripts get the same replies as on redis-server", .enabled(if: RedisProcess.isInstalled))
     func randomScripts() async throws {
         let redis = try RedisProcess(port: 10_900 + Int(getpid() % 1000))
         defer { redis.stop() }
@@ -139,7 +139,7 @@ struct ScriptTests {
         await server.stop()
     }
 
-    @Test("functions are answered as by redis-server", .enabled(if: RedisProcess.isInstalled))
+    @Test("functions get the same replies as on redis-server", .enabled(if: RedisProcess.isInstalled))
     func functions() async throws {
         let redis = try RedisProcess(port: 12_000 + Int(getpid() % 1000))
         defer { redis.stop() }
@@ -196,7 +196,7 @@ struct ScriptTests {
         #expect(client("EVAL \(script) 1 a 1") == "[1 x]")
         #expect(line().hasPrefix("\"EVAL\""))
         for call in [#""SET" "a" "1""#, #""get" "a""#, #""echo" "x""#] { #expect(line() == "[0 lua] \(call)") }
-        // Also of a user whose scripts are limited, in another database and in a transaction.
+        // Also for a restricted user, in another database, and in a transaction.
         #expect(client("ACL SETUSER ann on nopass ~* +@all -@dangerous") == "OK")
         #expect(client("AUTH ann x") == "OK" && client("SELECT 3") == "OK")
         #expect(client("MULTI") == "OK" && client("EVAL return(redis.call('INCR','n')) 0") == "QUEUED")
@@ -231,7 +231,7 @@ struct ScriptTests {
     }
 
     @Test(
-        "A script publishes exactly the sizes that a client may, whatever channels are called",
+        "Scripts have the same message size limits as clients, with any channel prefix",
         arguments: ["", "chat"]
     )
     func largeMessages(prefix: String) async throws {
@@ -251,7 +251,7 @@ struct ScriptTests {
                 }
             }
         }
-        // All scripts of a pipeline keep to the limits that the first has brought.
+        // The limits sent with the first script of a pipeline apply to all of them.
         let large = "\(script) PUBLISH usual:a \(String(repeating: "x", count: 41))\r\n"
         client.raw(large + large + large)
         for _ in 0..<3 { #expect(client.reply().contains("message too large")) }

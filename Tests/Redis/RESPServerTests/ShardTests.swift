@@ -35,7 +35,7 @@ struct ShardTests {
         var settings = RESPSettings()
         settings.slowerThan = -1
         let server = try await LocalRESPServer.start(settings: settings, shardCount: 2)
-        // Dealt in turn: the first and third are on one shard, the second and fourth on the other.
+        // Round-robin: the first and third are on one shard, the second and fourth on the other.
         let clients = try (0..<4).map { _ in try RESPClient(server) }
         for (number, client) in clients.enumerated() { #expect(client("CLIENT SETNAME c\(number)") == "OK") }
         #expect(try await server.onLoop { _, edge in edge.metrics.connections } == 2)

@@ -9,9 +9,9 @@ private func notice(_ client: UInt64, _ keys: String...) -> TrackingTable.Notice
     TrackingTable.Notice(client: client, keys: keys.map(key))
 }
 
-@Suite("Who hears of which change")
+@Suite("The tracking table")
 struct TrackingTableTests {
-    @Test("A reader hears of the next change only, until it reads again; whoever has left hears nothing")
+    @Test("A client is notified once per read, and not after it has left")
     func reads() {
         var table = TrackingTable()
         for client: UInt64 in 1...3 {
@@ -28,7 +28,7 @@ struct TrackingTableTests {
         #expect(table.keyCount == 0 && table.itemCount == 0)
     }
 
-    @Test("Who changes a key itself and does not want to hear of it still hears of the next change by somebody else")
+    @Test("A NOLOOP client that changes a key is still notified of the next change by another client")
     func noLoop() {
         var table = TrackingTable()
         for client: UInt64 in 1...2 {
@@ -42,7 +42,7 @@ struct TrackingTableTests {
         #expect(table.change([key("a")]) == [notice(1, "a")])
     }
 
-    @Test("With prefixes, a client hears of every change of such keys, in one notice for each prefix")
+    @Test("With prefixes, a client is notified of every matching change, in one message per prefix")
     func prefixes() {
         var table = TrackingTable()
         table.begin(1, prefixes: [key("a:"), key("b")])
@@ -57,7 +57,7 @@ struct TrackingTableTests {
         #expect(table.change([key("a"), key("a:")]) == [notice(1, "a:")])
     }
 
-    @Test("Past the limit, the oldest keys are dropped, and their readers told")
+    @Test("Past the limit, the oldest keys are evicted and invalidated")
     func limit() {
         var table = TrackingTable()
         table.begin(1)
@@ -78,7 +78,7 @@ struct TrackingTableTests {
         #expect(table.trim(to: 3) == [] && table.trim(to: 2).count == 200)
     }
 
-    @Test("After a change of everything, nothing is remembered, and everybody hears of it")
+    @Test("A flush clears the table and notifies every client")
     func everything() {
         var table = TrackingTable()
         table.begin(2)
@@ -89,7 +89,7 @@ struct TrackingTableTests {
         #expect(table.change([key("a")]) == [notice(1, "a")])
     }
 
-    @Test("Random reads, changes and clients: nobody keeps a copy of a key that has changed", arguments: 1...20)
+    @Test("Random reads, changes and clients: no stale key stays cached", arguments: 1...20)
     func random(seed: UInt64) {
         var random = Xoshiro256(seed: seed)
         var table = TrackingTable()
@@ -129,7 +129,7 @@ struct TrackingTableTests {
         }
     }
 
-    @Test("Invalidations wait for the replies before them; if they are too many, everything has to be dropped")
+    @Test("Invalidations wait for earlier replies; too many collapse into a full invalidation")
     func held() {
         var held = HeldInvalidations()
         held.add(.keys([key("a")]), behind: 5)

@@ -14,8 +14,8 @@ struct TrackingTests {
         return client
     }
 
-    /// What clients say and hear in turn: `a> GET k` sends a command and reads the reply, and `a<` reads a message.
-    /// `#c` stands for the id of client c.
+    /// A dialogue between clients and the server: `a> GET k` sends a command and reads the reply, and `a<` reads a
+    /// message. `#c` stands for the id of client c.
     private static let script = """
         a> CLIENT TRACKINGINFO
         a> CLIENT GETREDIR
@@ -179,7 +179,7 @@ struct TrackingTests {
         await server.stop()
     }
 
-    @Test("A RESP2 client that is not redirected hears nothing, and CLIENT LIST and INFO show who tracks")
+    @Test("A RESP2 client without REDIRECT gets no invalidations; CLIENT LIST and INFO show tracking")
     func shown() async throws {
         let server = try await LocalRESPServer.start()
         let (client, three) = (try RESPClient(server), try TrackingTests.tracker(server, "BCAST PREFIX a PREFIX b"))
@@ -203,7 +203,7 @@ struct TrackingTests {
         await server.stop()
     }
 
-    @Test("A lost redirection is reported, and so is what a full table drops")
+    @Test("A broken redirection is reported, and keys evicted from a full table are invalidated")
     func lost() async throws {
         let server = try await LocalRESPServer.start()
         let (client, other) = (try RESPClient(server), try RESPClient(server))
@@ -236,7 +236,7 @@ struct TrackingTests {
         await server.stop()
     }
 
-    @Test("What a blocked XREAD returns is not kept")
+    @Test("The result of a blocked XREAD is invalidated")
     func blockedRead() async throws {
         let server = try await LocalRESPServer.start()
         let (client, writer) = (try TrackingTests.tracker(server), try RESPClient(server))
@@ -249,7 +249,7 @@ struct TrackingTests {
         await server.stop()
     }
 
-    /// A client that believes what it is told: it keeps every reply until it hears of a change.
+    /// A client that caches every reply until it is invalidated.
     private final class Cache {
         let client: RESPClient
         private(set) var copies: [String: String] = [:]
@@ -282,7 +282,7 @@ struct TrackingTests {
         func takeAll() { while !asked.isEmpty || !client.isSilent { take() } }
     }
 
-    @Test("Random pipelines with late answers: in the end, every copy is the current value", arguments: 1...6)
+    @Test("Random pipelines with late answers: every cached value ends up current", arguments: 1...6)
     func random(seed: UInt64) async throws {
         let server = try await LocalRESPServer.start()
         var random = Xoshiro256(seed: seed)
@@ -298,13 +298,13 @@ struct TrackingTests {
                 try await server.onLoop { broker, _ in broker.release(min(count, broker.heldCount)) }
             case 4: while !cache.client.isSilent { cache.take() }
             case 5...9: cache.get(key)
-            // A client that does not hear of its own changes does not know their order with its own reads.
+            // A NOLOOP client cannot order its own writes against its own reads.
             default: caches[0].set(key, round)
             }
         }
         try await server.onLoop { broker, _ in broker.release() }
         for cache in caches { cache.takeAll() }
-        // What is on its way comes before the reply.
+        // Invalidations in flight arrive before this reply.
         for cache in caches {
             cache.get("last")
             cache.takeAll()

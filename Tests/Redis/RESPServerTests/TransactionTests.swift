@@ -5,7 +5,7 @@ import Testing
 
 @Suite("MULTI", .ownThread)
 struct TransactionTests {
-    @Test("A transaction is done as a whole, with the replies in order, also those of the connection's commands")
+    @Test("A transaction runs as a whole with ordered replies, including connection commands")
     func basics() async throws {
         let server = try await LocalRESPServer.start()
         let (client, other) = (try RESPClient(server), try RESPClient(server))
@@ -53,7 +53,7 @@ struct TransactionTests {
         #expect(client("GET a") == "3")
         _ = client("MULTI")
         #expect(client("EXEC") == "[]")
-        // What a client of Redis may not queue it may not queue here, though it does nothing here.
+        // Commands that Redis forbids in a transaction are forbidden here too, even unsupported ones.
         for line in ["SHUTDOWN", "sync", "PSYNC a b"] {
             _ = client("MULTI")
             #expect(client(line) == "-ERR Command not allowed inside a transaction")
@@ -63,7 +63,7 @@ struct TransactionTests {
         await server.stop()
     }
 
-    @Test("WATCH: a change between it and EXEC undoes the transaction; so does a missing key that comes")
+    @Test("WATCH aborts the transaction if a key is changed or created before EXEC")
     func watch() async throws {
         let server = try await LocalRESPServer.start()
         let (a, b) = (try RESPClient(server), try RESPClient(server))
@@ -111,7 +111,7 @@ struct TransactionTests {
         await server.stop()
     }
 
-    @Test("A key that is watched twice is watched from the first time on, and in each database apart")
+    @Test("Watching a key again keeps the first version, separately for each database")
     func watchedAgain() async throws {
         let server = try await LocalRESPServer.start()
         let (client, other) = (try RESPClient(server), try RESPClient(server))
@@ -133,7 +133,7 @@ struct TransactionTests {
         await server.stop()
     }
 
-    @Test("A hundred thousand watched keys are watched at once, and as many too many are refused at once")
+    @Test("Watching 100,000 keys is fast, and so is refusing as many over the limit")
     func manyWatchedKeys() async throws {
         var settings = RESPSettings()
         settings.watchedKeys = 100_000
@@ -175,7 +175,7 @@ struct TransactionTests {
         await server.stop()
     }
 
-    @Test("A transaction has bounds")
+    @Test("The size of a transaction is limited")
     func bounds() async throws {
         var settings = RESPSettings()
         settings.transactionCommands = 3
@@ -197,7 +197,7 @@ struct TransactionTests {
         await server.stop()
     }
 
-    @Test("An element that is moved into a watched list ends the transaction")
+    @Test("Moving an element into a watched list aborts the transaction")
     func movedIntoWatchedList() async throws {
         let server = try await LocalRESPServer.start()
         let (client, other) = (try RESPClient(server), try RESPClient(server))

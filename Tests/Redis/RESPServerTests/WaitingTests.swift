@@ -6,12 +6,12 @@ import Testing
 
 @Suite("Clients that wait", .ownThread)
 struct WaitingTests {
-    /// Asks until so many clients are blocked; false when that does not come about.
+    /// Polls until `count` clients are blocked. Returns false if that never happens.
     private func waitForBlocked(_ count: Int, _ client: RESPClient) -> Bool {
         (0..<20_000).contains { _ in field(client("INFO clients"), "blocked_clients") == "\(count)" }
     }
 
-    @Test("All clients that CLIENT PAUSE held back go on at its end, and who went meanwhile counts no more")
+    @Test("Paused clients resume when CLIENT PAUSE ends, and disconnected ones are no longer counted")
     func paused() async throws {
         let server = try await LocalRESPServer.start()
         let other = try RESPClient(server)
@@ -31,13 +31,13 @@ struct WaitingTests {
         await server.stop()
     }
 
-    @Test("Of several clients that wait for replicas each is answered when it has as many as it wants")
+    @Test("Each concurrent WAIT returns when it has its own number of replicas")
     func replicas() async throws {
         let server = try await LocalRESPServer.start()
         let other = try RESPClient(server)
         let clients = try (0..<3).map { _ in try RESPClient(server) }
         for (number, client) in clients.enumerated() { client.send("WAIT \(number + 1) 0") }
-        // They have asked by then, and there was none.
+        // By then, each WAIT has polled and found no replica.
         while other("CLIENT LIST").split(separator: "\n").count(where: { $0.contains(" cmd=wait ") }) < 3 {}
         for (number, client) in clients.enumerated() {
             try await server.onLoop { broker, _ in broker.replicas = number + 1 }
@@ -46,7 +46,7 @@ struct WaitingTests {
         await server.stop()
     }
 
-    @Test("WAIT ends with its time though no owner answers, whose late answer is not taken for another command's")
+    @Test("WAIT times out if no owner answers, and a late answer is not mistaken for another command's")
     func silentOwner() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -60,7 +60,7 @@ struct WaitingTests {
         await server.stop()
     }
 
-    @Test("What was popped for a client reaches it before the news that it has to wait, and is given to it once")
+    @Test("A popped element that overtakes the blocking notification is delivered once")
     func servedEarly() async throws {
         let server = try await LocalRESPServer.start()
         let (client, other) = (try RESPClient(server), try RESPClient(server))
@@ -79,7 +79,7 @@ struct WaitingTests {
         await server.stop()
     }
 
-    @Test("A wait that was refused is over: its client counts as blocked no more, and can wait again")
+    @Test("After a blocking command is refused, its client is not counted as blocked and can block again")
     func refused() async throws {
         let server = try await LocalRESPServer.start()
         let (client, other) = (try RESPClient(server), try RESPClient(server))
@@ -98,7 +98,7 @@ struct WaitingTests {
         await server.stop()
     }
 
-    @Test("timeout closes who is silent between two commands, and neither a subscriber nor who waits for a key")
+    @Test("timeout closes idle clients, but not subscribers or blocked clients")
     func idle() async throws {
         var settings = RESPSettings()
         settings.idleTimeout = 1

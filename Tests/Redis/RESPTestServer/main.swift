@@ -1,7 +1,8 @@
 import LocalRESP
 import RESPServer
 
-// resp-test-server PORT [standalone|cluster] [KEY PARTITIONS]: the shim alone, for Redis's own suites and benchmarks.
+// resp-test-server PORT [standalone|cluster] [KEY PARTITIONS]: the RESP server alone, for Redis's own suites and
+// benchmarks.
 let arguments = CommandLine.arguments
 let port = arguments.count > 1 ? Int(arguments[1]) ?? 0 : 0
 let listenerRole: RESPListenerKind = arguments.count > 2 && arguments[2] == "cluster" ? .cluster : .standalone

@@ -3,7 +3,7 @@ import RESP
 import Testing
 
 @Suite struct RESPRequestParserTests {
-    /// What a connection makes of bytes that arrive in pieces: the commands, and how it ended.
+    /// The result of parsing fragmented input: the commands, and how parsing ended.
     private struct Run: Equatable {
         var commands: [[[UInt8]]] = []
         var error: RESPProtocolError?
@@ -80,7 +80,7 @@ import Testing
         #expect(run("set \"a\"b\n").error == .unbalancedQuotes)
     }
 
-    @Test("what breaks the protocol is named as Redis names it")
+    @Test("protocol errors have Redis's messages")
     func errors() {
         #expect(run("*x\r\n").error?.text == "ERR Protocol error: invalid multibulk length")
         #expect(run("*2000000000\r\n").error == .invalidMultibulkLength)
@@ -122,7 +122,7 @@ import Testing
     }
 
     @Test(
-        "random bytes give the same whether they come at once or in pieces",
+        "random bytes parse the same whole or in pieces",
         arguments: 1...16 as ClosedRange<UInt64>
     )
     func fuzz(seed: UInt64) {

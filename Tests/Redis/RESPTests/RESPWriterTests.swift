@@ -11,7 +11,7 @@ import Testing
     /// What both versions write.
     private func both(_ write: (inout RESPWriter) -> Void) -> [String] { [bytes(2, write), bytes(3, write)] }
 
-    @Test("what both versions of the protocol share")
+    @Test("types common to RESP2 and RESP3")
     func shared() {
         for version in [2, 3] as [UInt8] {
             #expect(bytes(version) { $0.ok() } == "+OK\r\n")
@@ -26,7 +26,7 @@ import Testing
         }
     }
 
-    @Test("what RESP3 has of its own, and what RESP2 gets instead")
+    @Test("RESP3 types and their RESP2 fallbacks")
     func different() {
         #expect(both { $0.null() } == ["$-1\r\n", "_\r\n"])
         #expect(both { $0.nullArray() } == ["*-1\r\n", "_\r\n"])
@@ -40,7 +40,7 @@ import Testing
         #expect(both { $0.verbatim("é") } == ["$2\r\né\r\n", "=6\r\ntxt:é\r\n"])
     }
 
-    @Test("a header put in front afterwards, and a reply taken back")
+    @Test("inserting a header and rolling back a reply")
     func changes() {
         let text = bytes(2) { writer in
             writer.ok()

@@ -17,7 +17,7 @@ import Testing
     }
 
     @Test(
-        "a query is read as redis-py reads it: its database before the path's, the address's credentials before its own"
+        "as in redis-py, the query overrides the path's database, but not the credentials before the @"
     )
     func query() throws {
         let url = try RedisURL("redis://cache/3?db=1&socket_timeout=2.5&client_name=a%20b+c&empty=&db=9")
@@ -32,7 +32,7 @@ import Testing
     }
 
     @Test(
-        "what is no URL is refused without repeating it",
+        "an invalid URL is refused without being quoted",
         arguments: [
             "localhost:6379", "http://localhost", "redis://host:0", "redis://host:99999", "redis://host:x",
             "redis://host/one", "redis://host/-1", "redis://user@host", "redis://a:b:c", "redis://[::1",

@@ -2,7 +2,7 @@ import Primitives
 import RESP
 import Testing
 
-/// Everything that a server said, cut into pieces of `size` bytes as a connection would offer them.
+/// Parses a server's output in chunks of `size` bytes.
 private func parse(_ text: String, size: Int = .max, limits: RESPReplyLimits = RESPReplyLimits())
     throws(RESPReplyError) -> [RESPValue]
 {
@@ -55,7 +55,7 @@ private func bulk(_ text: String) -> RESPValue { .bulk(Array(text.utf8)) }
         ("|1\r\n+ttl\r\n:3600\r\n*1\r\n|0\r\n:7\r\n", [.array([.integer(7)])]),
     ]
 
-    @Test("every kind of RESP2 and RESP3, in one piece and byte by byte")
+    @Test("every RESP2 and RESP3 type, whole and byte by byte")
     func kinds() throws {
         for (text, wanted) in Self.samples {
             for size in [.max, 1, 2, 3, 7] { #expect(try parse(text, size: size) == wanted, "\(text) by \(size)") }
@@ -65,7 +65,7 @@ private func bulk(_ text: String) -> RESPValue { .bulk(Array(text.utf8)) }
         for size in [1, 5, 64] { #expect(try parse(all, size: size) == wanted) }
     }
 
-    @Test("what is not RESP is refused with its reason")
+    @Test("invalid RESP is refused with a reason")
     func refusals() {
         let wrong: [(String, RESPReplyError)] = [
             ("?1\r\n", .unknownType(UInt8(ascii: "?"))), (":x\r\n", .malformed("number")),
@@ -79,7 +79,7 @@ private func bulk(_ text: String) -> RESPValue { .bulk(Array(text.utf8)) }
         for (text, error) in wrong { #expect(throws: error, "\(text)") { try parse(text) } }
     }
 
-    @Test("strings, lines, elements and depth have bounds, checked before anything is kept")
+    @Test("limits on strings, lines, elements and depth are checked before anything is stored")
     func bounds() {
         var limits = RESPReplyLimits()
         limits.bulk = 10
@@ -93,7 +93,7 @@ private func bulk(_ text: String) -> RESPValue { .bulk(Array(text.utf8)) }
         #expect(throws: RESPReplyError.tooManyElements) { try parse("*6\r\n", limits: limits) }
         #expect(throws: RESPReplyError.tooManyElements) { try parse("*3\r\n*3\r\n", limits: limits) }
         #expect(throws: RESPReplyError.tooDeep) { try parse("*1\r\n*1\r\n*1\r\n*1\r\n", limits: limits) }
-        // The count begins anew with each reply.
+        // The count is reset for each reply.
         #expect(throws: Never.self) { try parse("*2\r\n:1\r\n:2\r\n*4\r\n:1\r\n:2\r\n:3\r\n:4\r\n", limits: limits) }
     }
 
@@ -113,7 +113,7 @@ private func bulk(_ text: String) -> RESPValue { .bulk(Array(text.utf8)) }
         }
     }
 
-    @Test("a long string is not looked at before it is whole")
+    @Test("a long string is not parsed until it is complete")
     func hint() throws {
         var parser = RESPReplyParser()
         let bytes = Array("*2\r\n:1\r\n$1000\r\nabc".utf8)
@@ -137,7 +137,7 @@ private func bulk(_ text: String) -> RESPValue { .bulk(Array(text.utf8)) }
 }
 
 @Suite struct CommandTests {
-    @Test("commands behind one another are a pipeline of arrays of bulk strings")
+    @Test("consecutive commands form a pipeline of arrays of bulk strings")
     func encoding() {
         var bytes: [UInt8] = []
         RESPCommandEncoder.append(RESPCommand("PUBLISH", "c", RESPArgument([0, 255])), to: &bytes)

@@ -12,7 +12,7 @@ import RedisBackplane
 import Rooms
 import Testing
 
-/// An adapter on a loop of its own, and all that it told its one hub.
+/// An adapter on its own loop, and everything that it has sent to its single hub.
 final class AdapterScene: Sendable {
     let shards: Shards
     let adapter: RedisAdapter
@@ -66,7 +66,7 @@ final class AdapterScene: Sendable {
         try? await shards.shutDown()
     }
 
-    /// Runs a test's body and stops, whatever happens.
+    /// Runs a test's body, and always stops the adapter afterwards.
     static func run(
         port: Int,
         _ change: (inout RedisAdapterSettings) -> Void = { _ in },
@@ -90,7 +90,7 @@ final class AdapterScene: Sendable {
         #expect(try await eventually { try await self.status.isUp }, "\(events)")
     }
 
-    /// Registers the hub, and waits until it hears what others publish from then on.
+    /// Registers the hub, and waits until its subscriptions are active.
     func join(_ rooms: String...) async throws {
         for room in rooms {
             let before = registrations(of: room)
@@ -113,7 +113,7 @@ final class AdapterScene: Sendable {
         }
     }
 
-    /// The answer to a fetch, once it is there.
+    /// Waits for the reply to a fetch.
     func fetched(_ token: UInt64) async throws -> FetchReply? {
         var reply: FetchReply?
         _ = try await eventually {
@@ -135,7 +135,7 @@ final class AdapterScene: Sendable {
         }
     }
 
-    /// A room's members were told that its positions are no longer what they were.
+    /// The hub was notified that a room's positions are no longer valid.
     var isReset: Bool { told.contains { if case .roomReset = $0 { true } else { false } } }
 
     var outcomes: [String] {
@@ -170,7 +170,7 @@ func publish(_ room: String, _ number: UInt64, key: String = "") -> RoomRequest 
     )
 }
 
-/// Asks every 10 ms until `condition` holds; false after `seconds`.
+/// Polls every 10 ms until `condition` holds. Returns false after `seconds`.
 func eventually(within seconds: Double = 30, _ condition: () async throws -> Bool) async throws -> Bool {
     let clock = ContinuousClock()
     let end = clock.now + .seconds(seconds)
@@ -181,7 +181,7 @@ func eventually(within seconds: Double = 30, _ condition: () async throws -> Boo
     return false
 }
 
-/// Ports that nobody listens on, from `VENCEJO_TEST_PORT` on where a machine is shared.
+/// Unused ports. On a shared machine, `VENCEJO_TEST_PORT` sets the first one.
 enum FreePort {
     private static let next = Lock(
         ProcessInfo.processInfo.environment["VENCEJO_TEST_PORT"].flatMap { Int($0) } ?? Int.random(in: 12_000..<16_000)

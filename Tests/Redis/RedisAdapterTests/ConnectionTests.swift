@@ -11,7 +11,7 @@ import Testing
 /// The adapter against servers that misbehave on purpose.
 @Suite(.ownThread) struct ConnectionTests {
     @Test(
-        "a stalled server is given up after the time limit, not sooner and not much later",
+        "a request to a stalled server fails at the timeout, not sooner and not much later",
         .timeLimit(.minutes(5))
     )
     func stalled() async throws {
@@ -21,7 +21,7 @@ import Testing
             $0.socketTimeout = .milliseconds(300)
             $0.retryOnTimeout = false
         } _: { scene in
-            // The connection is there: only the command's own time is measured.
+            // Connect first, so that only the command is timed.
             let isConnected = try await eventually {
                 await scene.request([RESPCommand("PING")]) == .success([.simple("PONG")])
             }
@@ -38,7 +38,7 @@ import Testing
     }
 
     @Test(
-        "what timed out once is sent again on another connection, unless that is switched off",
+        "a request that times out is retried on another connection, unless that is disabled",
         .timeLimit(.minutes(5))
     )
     func retry() async throws {
@@ -66,9 +66,10 @@ import Testing
         }
     }
 
-    @Test("when the link is given up, its connections are reset, so that nothing in their buffers arrives later")
+    @Test("an abandoned link's connections are reset, so that buffered commands never arrive")
     func givenUp() async throws {
-        // Only the subscriber fails. The publisher's connection is in order, and would end with a FIN behind its data.
+        // Only the subscriber fails. The publisher's connection is healthy, and a normal close would send its data and
+        // then a FIN.
         let server = try await FakeRedis {
             $0.first?.hasSuffix("SUBSCRIBE") == true ? "?\r\n" : FakeRedis.handshake($0)
         }
@@ -87,7 +88,7 @@ import Testing
 
     @Test("a dead server: one attempt and exactly three retries, then the fallback and an open breaker")
     func dead() async throws {
-        // Every connection is taken, and ends with an error.
+        // Every connection is accepted and then fails with an error.
         let server = try await FakeRedis { _ in "-NOAUTH go away\r\n" }
         try await AdapterScene.run(port: server.port) { settings in
             settings.retryAttempts = 3
@@ -101,7 +102,7 @@ import Testing
                 return status.isFallback
             }
             #expect(isFallback && status.attempts >= 4 && status.breakerOpenings >= 1)
-            // Who looks late, on a busy machine, finds the breaker half-open and the fifth attempt under way.
+            // On a busy machine, the breaker may already be half-open, with the fifth attempt in progress.
             if status.attempts == 4 { #expect(status.breaker == .open && status.breakerOpenings == 1) }
             #expect(status.reason.contains("NOAUTH"))
             let refused = await scene.request([RESPCommand("PING")])
@@ -125,7 +126,7 @@ import Testing
             $0.retryOnTimeout = false
             $0.retryAttempts = 0
         } _: { scene in
-            // In one turn of the loop, so that the one that waits runs out of time before those that are asked.
+            // All in one turn of the loop, so that the queued request times out before those in flight.
             let results = Lock<[Result<[RESPValue], RedisError>]>([])
             let adapter = scene.adapter
             try await scene.shards[0].loop.submit {
@@ -209,7 +210,7 @@ import Testing
         await server.stop()
     }
 
-    @Test("a server that knows no HELLO is spoken to in RESP2")
+    @Test("the adapter falls back to RESP2 if the server does not support HELLO")
     func old() async throws {
         let server = try await FakeRedis { command in
             switch command.first {

@@ -10,10 +10,10 @@ import RedisProcess
 import Rooms
 import Testing
 
-/// Real servers that change places, without Sentinels.
+/// Failovers between real servers, without Sentinels.
 @Suite(.ownThread, .enabled(if: RedisProcess.isInstalled, "needs redis-server"), .timeLimit(.minutes(5)))
 struct FailoverTests {
-    /// Two nodes at a master whose replica is configured as well.
+    /// Two nodes that are configured with a master and its replica.
     private func run(_ body: (_ servers: [RedisProcess], _ nodes: [AdapterScene]) async throws -> Void) async throws {
         try await Server.redis.runReplicated { servers in
             func join(_ settings: inout RedisAdapterSettings, _ name: String) {
@@ -57,7 +57,7 @@ struct FailoverTests {
         }
     }
 
-    @Test("a failover that lost messages is a new epoch at all nodes, and no position stands for two messages")
+    @Test("a lossy failover starts a new epoch on all nodes, and no position is reused")
     func lostTail() async throws {
         try await run { servers, nodes in
             try await nodes[0].tell(publish("r", 1), publish("r", 2))
@@ -66,13 +66,13 @@ struct FailoverTests {
                 try servers[1].command(["XLEN", "chat_system:stream:r"]).contains(":2")
             }
             #expect(isThere)
-            // What comes now the successor never has.
+            // The new master never receives the following messages.
             try servers[1].command(["REPLICAOF", "NO", "ONE"])
             try await nodes[1].tell(publish("r", 3), publish("r", 4))
             for node in nodes { #expect(try await eventually { node.payloads == ["1", "2", "3", "4"] }) }
             servers[0].kill()
             try await awaitServer(servers[1], nodes)
-            // One publishes at once, the other one later.
+            // One publishes immediately, the other one later.
             try await nodes[0].tell(publish("r", 5), publish("r", 6), publish("r", 7))
             #expect(try await eventually { nodes[0].outcomes.last == "7 at 5" }, "\(nodes[0].outcomes)")
             for node in nodes {
@@ -96,7 +96,7 @@ struct FailoverTests {
         }
     }
 
-    @Test("a master that is made a replica is left for its successor, and nodes hear each other there")
+    @Test("nodes move from a demoted master to its successor, and exchange messages there")
     func demoted() async throws {
         try await run { servers, nodes in
             try servers[1].command(["REPLICAOF", "NO", "ONE"])
@@ -107,7 +107,7 @@ struct FailoverTests {
         }
     }
 
-    @Test("without another address a master that is made a replica is said to be one, and rooms stay on the node")
+    @Test("without another address, a demoted master is reported and rooms are served locally")
     func demotedAlone() async throws {
         try await Server.redis.runReplicated { servers in
             try await AdapterScene.run(port: servers[0].port) {

@@ -4,15 +4,15 @@ import NIOCore
 import Primitives
 import RESP
 
-/// A server that says what a test wants it to say. One connection handler for all; commands are arrays of bulk strings,
-/// which the reply parser reads as well.
+/// A server with scripted replies. All connections use the same handler. Commands are arrays of bulk strings, which the
+/// reply parser reads as well.
 final class FakeRedis: @unchecked Sendable {
     struct State {
         var commands: [[String]] = []
         var connections = 0
         var open = 0
         var ends: [StreamCloseReason] = []
-        /// Reads of a socket that brought a PUBLISH.
+        /// The number of socket reads that contained a PUBLISH.
         var publishReads = 0
     }
 
@@ -23,7 +23,7 @@ final class FakeRedis: @unchecked Sendable {
     private var connections: [Connection] = []
     private let answer: @Sendable ([String]) -> String?
 
-    /// `answer` gives the raw reply to a command; nil: none, ever.
+    /// `answer` returns the raw reply to a command, or nil to never reply.
     init(port: Int = 0, _ answer: @escaping @Sendable ([String]) -> String?) async throws {
         self.answer = answer
         var settings = ListenerSettings(host: "127.0.0.1", port: port)
@@ -47,7 +47,7 @@ final class FakeRedis: @unchecked Sendable {
     var publishReads: Int { state.withLock { $0.publishReads } }
     func count(_ name: String) -> Int { commands.count { $0.first?.uppercased() == name } }
 
-    /// Says something to everybody.
+    /// Sends raw bytes to every connection.
     func push(_ text: String) async {
         try? await shards[0].loop.submit { for connection in self.connections { connection.say(text) } }.get()
     }
@@ -57,7 +57,7 @@ final class FakeRedis: @unchecked Sendable {
         try? await shards.shutDown()
     }
 
-    /// What every client asks first, as RESP3 answers it.
+    /// The RESP3 replies to the handshake commands.
     static func handshake(_ command: [String]) -> String? {
         switch command.first?.uppercased() {
         case "HELLO": "%2\r\n+proto\r\n:3\r\n+id\r\n:7\r\n"

@@ -16,12 +16,12 @@ private final class Named: Sendable {
     func set(_ port: Int) { state.withLock { $0 = port } }
 }
 
-/// Sentinels that say what a test wants.
+/// Tests with scripted Sentinels.
 @Suite(.ownThread) struct SentinelTests {
-    // Not against the shim: each of its nodes takes commands, so none is a replica that refuses them, and none can be
-    // made one (REPLICAOF).
+    // Not run against Vencejo: every node accepts commands, and REPLICAOF cannot turn one into a replica that refuses
+    // them.
     @Test(
-        "a dead Sentinel is passed over, a replica is refused by its ROLE, and +switch-master is followed",
+        "a dead Sentinel is skipped, a replica is rejected by its ROLE, and +switch-master is followed",
         .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
         .timeLimit(.minutes(5))
     )
@@ -50,7 +50,7 @@ private final class Named: Sendable {
             settings.retryAttempts = 1
             settings.backplane.retryCeiling = .milliseconds(100)
         } _: { scene in
-            // The Sentinel names a replica: an old view of the world.
+            // The Sentinel has a stale view and reports a replica.
             #expect(try await eventually { try await scene.status.isFallback })
             let reason = try await scene.status.reason
             #expect(reason.contains("is a replica of"), "\(reason)")
@@ -59,7 +59,7 @@ private final class Named: Sendable {
             #expect(try await scene.status.server == "127.0.0.1:\(first.port)")
             #expect(try await eventually { sentinel.count("SUBSCRIBE") >= 1 })
             try await scene.tell(register("best:a"))
-            // A failover by hand: the old master still answers.
+            // A manual failover: the old master still responds.
             try second.command(["REPLICAOF", "NO", "ONE"])
             master.set(second.port)
             let payload = "mymaster 127.0.0.1 \(first.port) 127.0.0.1 \(second.port)"
@@ -77,7 +77,7 @@ private final class Named: Sendable {
     }
 
     @Test(
-        "+switch-master ends the pause between attempts",
+        "+switch-master cuts the backoff short",
         .timeLimit(.minutes(5)),
         arguments: Server.here
     )

@@ -3,18 +3,18 @@ import Glibc
 import RedisProcess
 import Testing
 
-/// What the adapter speaks to. What holds over one holds over the other.
+/// The kinds of server that the adapter is tested against. It must behave the same with both.
 enum Server: String, CaseIterable, CustomTestStringConvertible {
     case redis = "redis-server"
     /// Real nodes of Vencejo, with their key partition in a log on disk.
-    case shim = "Vencejo's shim"
+    case shim = "Vencejo"
 
     var testDescription: String { rawValue }
 
-    /// Those that this machine can run.
+    /// The kinds that this machine can run.
     static var here: [Server] { RedisProcess.isInstalled ? allCases : [.shim] }
 
-    /// One that is not started.
+    /// Creates a server without starting it.
     func make(password: String = "") throws -> RedisProcess {
         switch self {
         case .redis: try RedisProcess(port: FreePort.take(), password.isEmpty ? [] : ["--requirepass", password])

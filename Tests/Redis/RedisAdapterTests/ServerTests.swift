@@ -11,11 +11,11 @@ import Testing
 
 @testable import Hubs
 
-/// The adapter against real servers: the same tests against redis-server and against Vencejo's own shim. One
-/// at a time, because each starts processes.
+/// The adapter against real servers: the same tests against redis-server and against Vencejo's own RESP server. One at
+/// a time, because each starts processes.
 @Suite(.serialized, .ownThread) struct ServerTests {
     @Test(
-        "the pool's, publisher's, subscriber's and readers' connections are apart, and named",
+        "the pool, publisher, subscriber and readers use separate, named connections",
         arguments: Server.here
     )
     func connections(_ kind: Server) async throws {
@@ -27,7 +27,7 @@ import Testing
             } _: { scene in
                 try await scene.awaitUp()
                 try await scene.tell(register("r"), register("s"))
-                // The pool grows and shrinks with what is asked at once; the others are as many as they are.
+                // The pool grows and shrinks with the load. The number of dedicated connections is fixed.
                 #expect(try await eventually { try await scene.status.connections["pool"] ?? 0 >= 1 })
                 var kinds = try await scene.status.connections
                 kinds["pool"] = nil
@@ -58,7 +58,7 @@ import Testing
     }
 
     @Test(
-        "a password is enough; a wrong one is told, and not repeated in the reason",
+        "a password works; a wrong one is reported without being revealed",
         arguments: Server.here
     )
     func password(_ kind: Server) async throws {
@@ -81,8 +81,8 @@ import Testing
         }
     }
 
-    // Not against the shim: it has one user, `default`.
-    @Test("an ACL user is enough", .enabled(if: RedisProcess.isInstalled, "needs redis-server"))
+    // Only run against redis-server, because the test's Vencejo nodes have just the `default` user.
+    @Test("an ACL user can log in", .enabled(if: RedisProcess.isInstalled, "needs redis-server"))
     func user() async throws {
         try await Server.redis.run { server in
             try server.command(["ACL", "SETUSER", "vencejo", "on", ">hunter2", "~chat_system:*", "&*", "+@all"])
@@ -120,7 +120,7 @@ import Testing
     }
 
     @Test(
-        "a crash and a restart: local meanwhile, and everything again afterwards",
+        "delivery is local after a crash, and fully recovers after the restart",
         .timeLimit(.minutes(5)),
         arguments: Server.here
     )
@@ -143,10 +143,10 @@ import Testing
                 #expect(try await eventually { scene.payloads.last == "4" })
                 switch kind {
                 case .redis:
-                    // The server had no disk: the room's history is another one, and its members are told.
+                    // The server has no persistence, so the room has a new history, and its subscribers are notified.
                     #expect(try await eventually { scene.isReset })
                 case .shim:
-                    // A node has one: the room goes on where it was.
+                    // A Vencejo node is durable, so the room continues where it left off.
                     try await scene.tell(publish("r", 5))
                     #expect(try await eventually { scene.outcomes.last == "5 at 2" && scene.payloads.last == "5" })
                     #expect(!scene.isReset)
@@ -158,7 +158,7 @@ import Testing
     }
 
     @Test(
-        "a foreign XADD into a room's stream costs its epoch, and nothing else",
+        "a foreign XADD to a room's stream only causes a new epoch",
         .timeLimit(.minutes(5)),
         arguments: Server.here
     )
@@ -183,7 +183,7 @@ import Testing
 
     @Test(
         """
-        a room joins the read under way, a message id counts once, history and a consumer's place \
+        a room joins the XREAD in flight, an idempotency key counts once, and history and cursors \
         are read back
         """,
         .timeLimit(.minutes(5)),
@@ -192,7 +192,7 @@ import Testing
     func streams(_ kind: Server) async throws {
         try await kind.run { server in
             try await AdapterScene.run(port: server.port) {
-                // Longer than the test waits for anything: only CLIENT UNBLOCK has the reader look again.
+                // Longer than any timeout in the test, so only CLIENT UNBLOCK can restart the read.
                 $0.backplane.readBlock = .seconds(120)
             } _: { scene in
                 try await scene.awaitUp()
@@ -203,7 +203,7 @@ import Testing
 
                 try await scene.tell(publish("r", 3, key: "id"))
                 #expect(try await eventually { scene.outcomes.last?.hasPrefix("3 duplicate") == true })
-                // As if the node that took the id had died before it could say where its message stands.
+                // As if the node that reserved the key had died before storing the message's position.
                 try server.command(["SET", "chat_system:message:1:r:id", "-"])
                 try await scene.tell(publish("r", 4, key: "id"), publish("r", 5))
                 #expect(try await eventually { scene.outcomes.last == "5 at 2" }, "\(scene.outcomes)")
@@ -221,7 +221,7 @@ import Testing
                 try await scene.tell(.acknowledge(partition, update))
                 var token: UInt64 = 0
                 var reply: FetchReply?
-                // Places are written once a second.
+                // Cursors are written once a second.
                 let isKept = try await eventually {
                     token += 1
                     let fetch = RoomRequest.Fetch(
@@ -245,12 +245,12 @@ import Testing
     }
 
     @Test(
-        "WAIT: acknowledged with the replicas that are asked for, unknown with fewer",
+        "WAIT: a publish is acknowledged with enough replicas, and in doubt with fewer",
         .timeLimit(.minutes(5)),
         arguments: Server.here
     )
     func wait(_ kind: Server) async throws {
-        // A redis-server and its replica; three nodes, of which two are the majority that takes writes.
+        // Either a redis-server and its replica, or three nodes with a quorum of two.
         try await kind.runReplicated { nodes in
             try await AdapterScene.run(port: nodes[0].port) {
                 $0.backplane.waitReplicas = nodes.count - 1
@@ -268,13 +268,13 @@ import Testing
                 }
                 try await scene.tell(publish("r", 2))
                 #expect(try await eventually { scene.outcomes.last == "2 timeout" }, "\(scene.outcomes)")
-                #expect(try await eventually { scene.payloads == ["1", "2"] }, "it stands all the same")
+                #expect(try await eventually { scene.payloads == ["1", "2"] }, "it is stored anyway")
             }
         }
     }
 
     @Test(
-        "three real Sentinels name the master; after a crash traffic goes on at its successor",
+        "three real Sentinels report the master, and traffic fails over after a crash",
         .timeLimit(.minutes(5)),
         arguments: Server.here
     )
@@ -309,7 +309,7 @@ import Testing
                     let server = try await scene.status.server
                     #expect(isSwitched, "\(server)")
                     if kind == .redis {
-                        // What the crash took with it nobody knows: the epoch is new, and offsets go on.
+                        // The crash may have lost messages, so the epoch is new. The offsets continue.
                         #expect(try await eventually { scene.isReset })
                         try await scene.tell(.unregister(hub: 1, partition, RoomName("r"), count: 1), register("r"))
                     }

@@ -7,8 +7,7 @@ import RedisProcess
 import SystemOpenSSL
 import Testing
 
-/// The adapter and a redis-server that speaks TLS and wants to see a certificate. Not against the shim, which speaks no
-/// TLS in this version.
+/// The adapter against a redis-server that requires mTLS.
 @Suite(
     .ownThread,
     .enabled(if: RedisProcess.isInstalled && Certificates.canBeMade, "needs redis-server and openssl")
@@ -73,7 +72,7 @@ struct TLSTests {
     }
 
     @Test(
-        "what cannot be trusted is not spoken to, and the reason is told",
+        "a failed TLS verification prevents all commands, and the reason is reported",
         arguments: ["no certificate", "another authority", "another name", "no TLS"]
     )
     func refused(_ fault: String) async throws {
@@ -101,7 +100,7 @@ struct TLSTests {
                 default: break
                 }
             }
-            // Nobody came as far as a command.
+            // No connection got as far as sending a command.
             let clients = try server.command(["INFO", "commandstats"])
             #expect(!clients.contains("cmdstat_hello"), "\(clients)")
         }

@@ -8,7 +8,7 @@ import RedisBackplane
 import RedisProcess
 import Testing
 
-/// A real redis-server that is there and refuses something.
+/// A real redis-server that is reachable but refuses some operations.
 @Suite(.ownThread, .enabled(if: RedisProcess.isInstalled, "needs redis-server"), .timeLimit(.minutes(5)))
 struct TroubleTests {
     @Test("idle connections of every kind outlive the server's timeout")
@@ -31,7 +31,7 @@ struct TroubleTests {
                         }
                     )
                 }
-                // The start takes more of the pool than stay.
+                // Startup opens more pooled connections than are kept.
                 try await Task.sleep(for: .seconds(1))
                 let before = try clients()
                 #expect(before.count >= 6, "\(before)")
@@ -43,7 +43,7 @@ struct TroubleTests {
         }
     }
 
-    @Test("a server that cannot save takes no guaranteed message, and brings the others")
+    @Test("a server that cannot save refuses guaranteed messages but delivers best-effort ones")
     func cannotSave() async throws {
         try await Server.redis.run { server in
             try server.command(["CONFIG", "SET", "save", "900 1"])
@@ -68,7 +68,7 @@ struct TroubleTests {
         }
     }
 
-    @Test("a server that takes no more clients says why")
+    @Test("the reason is reported when the server accepts no more clients")
     func full() async throws {
         try await Server.redis.run { server in
             try server.command(["CONFIG", "SET", "maxclients", "1"])
@@ -84,7 +84,7 @@ struct TroubleTests {
         }
     }
 
-    @Test("what is published while a script holds the server up arrives afterwards, once")
+    @Test("messages published while a script blocks the server arrive afterwards, once")
     func busy() async throws {
         try await Server.redis.run { server in
             try server.command(["CONFIG", "SET", "busy-reply-threshold", "50"])
@@ -182,7 +182,7 @@ struct TroubleTests {
             } _: { node in
                 try await node.awaitUp()
                 #expect(try await eventually { sentinels[0].count("SUBSCRIBE") == 1 })
-                // Its machine is gone: no end of the connection, no answer, and so no +switch-master.
+                // Its machine is gone: no FIN, no replies, and therefore no +switch-master.
                 isSilent.withLock { $0 = true }
                 master.withLock { $0 = second.port }
                 let isMoved = try await eventually { try await node.status.server == "127.0.0.1:\(second.port)" }

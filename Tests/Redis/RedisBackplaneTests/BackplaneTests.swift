@@ -28,7 +28,7 @@ import Testing
             scene.core.receive(.register(hub: 1, partition, RoomName(room), count: 1))
             scene.core.receive(.announce(partition, RoomName(room), body: body(#"{"x":1}"#)))
         }
-        #expect(payloads(scene.told()).isEmpty, "not before Redis brings it")
+        #expect(payloads(scene.told()).isEmpty, "not before Redis delivers it")
         let published = scene.sent(.publisher).filter { !$0.contains("probe") }
         #expect(published == [#"PUBLISH chat_system:best:a {"x":1}"#, #"PUBLISH chat_system {"x":1}"#])
         scene.core.onSubscriber(
@@ -40,7 +40,7 @@ import Testing
         #expect(scene.told().isEmpty)
     }
 
-    @Test("without Redis messages are delivered here, and the first restored link ends that")
+    @Test("without Redis, messages are delivered locally until the link is restored")
     func fallback() {
         let scene = Scene { $0.retryAttempts = 1 }
         scene.connect()
@@ -70,7 +70,7 @@ import Testing
         #expect(scene.sent(.publisher).contains("PUBLISH chat_system:best:a 5"))
     }
 
-    @Test("by channels: a room is joined when its channel is confirmed, and left with its last member")
+    @Test("per-channel mode: a room is joined on confirmation, and left with its last subscriber")
     func channels() {
         let scene = Scene { $0.usesPattern = false }
         scene.connect()
@@ -87,7 +87,7 @@ import Testing
         #expect(scene.sent(.subscriber) == ["UNSUBSCRIBE chat_system:best:a"])
     }
 
-    @Test("what a node publishes to itself it hears in time, or the link counts as lost")
+    @Test("the link counts as lost if a probe does not come back in time")
     func probe() {
         let scene = Scene()
         scene.connect()
@@ -108,7 +108,7 @@ import Testing
         #expect(scene.disconnects().count == 1)
     }
 
-    @Test("a peer that answers and is not in the same Redis is told of, when it is missing twice")
+    @Test("a live peer is reported once it has been missing from Redis twice")
     func peers() {
         let scene = Scene { $0.peers = ["n2", "n3"] }
         scene.connect()
@@ -154,7 +154,7 @@ import Testing
         )
         #expect(payloads(scene.told()) == ["1", "2"])
         #expect(scene.sent(.reader(0)) == ["XREAD COUNT 256 BLOCK 5000 STREAMS chat_system:stream:r 50-9"])
-        // RESP2 says the same in pairs; null is a time without news.
+        // RESP2 uses pairs instead of a map. Null means that the read timed out.
         scene.core.onReply(.reader(0), .null)
         scene.core.onReply(
             .reader(0),
@@ -163,7 +163,7 @@ import Testing
         #expect(payloads(scene.told()) == ["3"])
     }
 
-    @Test("messages that are older than the retention time leave the stream while the room is in use")
+    @Test("messages past their retention are trimmed while the room is in use")
     func retentionTime() {
         let scene = Scene { $0.namespaces = NamespaceTable([NamespacePolicy(retentionMilliseconds: 900)]) }
         scene.connect()
@@ -177,7 +177,7 @@ import Testing
                 trimmed += commands.filter { $0.hasPrefix("XTRIM") }
                 guard let command = commands.first, command.hasPrefix("XRANGE") else { continue }
                 asked.append(command)
-                // The messages are of the time 5, except for the third, and the clock says 1000.
+                // All messages but the third have timestamp 5, and the clock is at 1000.
                 let young: RESPValue = .array([
                     text("50-2"), .array([text("data"), text("3"), text("time"), text("999")]),
                 ])
@@ -191,7 +191,7 @@ import Testing
         #expect(trimmed.first == "XTRIM chat_system:stream:r MINID = 50-2")
     }
 
-    @Test("messages that are too old are looked for with one request at a time, in all rooms")
+    @Test("all rooms are checked for expired messages, one request at a time")
     func retentionOfManyRooms() {
         let scene = Scene { $0.namespaces = NamespaceTable([NamespacePolicy(retentionMilliseconds: 900)]) }
         scene.connect()
@@ -212,7 +212,7 @@ import Testing
         #expect(looked.count == 250)
     }
 
-    @Test("a message that Redis refuses is refused with Redis's reason, until it takes one or a minute has passed")
+    @Test("Redis's reason for a refusal is reported until it accepts a message or a minute passes")
     func fullMemory() {
         let scene = Scene()
         scene.connect()
@@ -233,7 +233,7 @@ import Testing
         #expect(scene.core.refusal == nil)
     }
 
-    @Test("a reader that does not know of a new room is cut short, again while it stays deaf")
+    @Test("a reader is unblocked for a new room, repeatedly until it responds")
     func unblock() {
         let scene = Scene()
         scene.connect()
@@ -256,7 +256,7 @@ import Testing
         )
     }
 
-    @Test("without Redis nothing is acknowledged that is not stored; what is unknown is said to be")
+    @Test("without Redis, only stored messages are acknowledged, and those in doubt are reported as such")
     func refusals() {
         let scene = Scene { $0.retryAttempts = 1 }
         scene.connect()
@@ -279,7 +279,7 @@ import Testing
         #expect(failures() == ["3 noQuorum"])
     }
 
-    @Test("after an outage reading goes on behind the last message; what was trimmed is announced")
+    @Test("after an outage, reading resumes after the last message, and trimmed ones are reported")
     func resume() {
         let scene = Scene()
         scene.connect()
@@ -295,7 +295,7 @@ import Testing
         #expect(scene.sent(.reader(0)).last?.hasSuffix("50-4") == true)
     }
 
-    @Test("a stream that began anew resets its room")
+    @Test("a recreated stream resets its room")
     func reset() {
         let scene = Scene()
         scene.connect()
@@ -314,7 +314,7 @@ import Testing
         #expect(head.epoch == 60 && head.next == 3)
     }
 
-    @Test("a stream that is gone is made anew, with a newer epoch, and appends keep their order")
+    @Test("a missing stream is recreated with a newer epoch, and appends keep their order")
     func gone() {
         let scene = Scene()
         scene.connect()
@@ -325,13 +325,13 @@ import Testing
         #expect(scene.sent(.publisher).count == 2)
         scene.core.onReply(.publisher, .null)
         scene.core.receive(publish("r", 3))
-        #expect(scene.sent(.publisher).isEmpty, "it waits behind those that are coming back")
+        #expect(scene.sent(.publisher).isEmpty, "it waits for the requeued ones")
         scene.core.onReply(.publisher, .error("ERR The ID specified in XADD is equal or smaller than the target"))
         let opening = scene.pooled().flatMap(\.1)
         #expect(opening.contains("XGROUP CREATE chat_system:stream:r vencejo 5001-0 MKSTREAM"), "\(opening)")
     }
 
-    @Test("a message id is taken first; what stands already is a duplicate, and those behind it wait")
+    @Test("an idempotency key is reserved first, a known one is a duplicate, and later appends wait")
     func idempotency() {
         let scene = Scene()
         scene.connect()
@@ -352,7 +352,7 @@ import Testing
             return #expect(Bool(false))
         }
         #expect(position == Position(epoch: 50, offset: 1))
-        // Taken by somebody who has not said where it stands: the stream itself is asked.
+        // The key is reserved but has no position, so the stream is searched.
         _ = scene.sent(.publisher)
         scene.core.receive(publish("r", 4, key: "k"))
         scene.core.onReply(.publisher, text("-"))
@@ -367,7 +367,7 @@ import Testing
         #expect(other.offset == 7)
     }
 
-    @Test("a message id that another node has reserved a moment ago may still be on its way to the stream")
+    @Test("another node's fresh reservation is respected, because its append may be in flight")
     func reserved() {
         var scene = Scene()
         func begin() {
@@ -394,7 +394,7 @@ import Testing
             return #expect(Bool(false))
         }
         #expect(position.offset == 7)
-        // Whoever reserved this one has not come to the end.
+        // This reservation was abandoned.
         begin()
         answer([], left: 298_000, isClaimed: true)
         #expect(scene.sent(.publisher).isEmpty, "another node sends it again")
@@ -404,7 +404,7 @@ import Testing
         #expect(scene.sent(.publisher).map { String($0.prefix(4)) } == ["XADD"])
     }
 
-    @Test("a reservation that has expired holds nobody up, however short the window of message ids is")
+    @Test("an expired reservation blocks nobody, however short the idempotency window is")
     func shortWindow() {
         let scene = Scene { $0.idempotencyWindow = .milliseconds(500) }
         scene.connect()
@@ -416,7 +416,7 @@ import Testing
         #expect(scene.sent(.publisher).map { String($0.prefix(4)) } == ["XADD"])
     }
 
-    @Test("a repeat waits for the first attempt of its own node, however long that takes")
+    @Test("a retry waits for the first attempt on the same node, however long that takes")
     func repeatedAtOneNode() {
         // Appends have a connection of their own, and checks overtake them.
         let scene = Scene { $0.waitReplicas = 1 }
@@ -452,7 +452,7 @@ import Testing
         #expect(scene.told().count == 1, "the first WAIT says nothing of the second message")
     }
 
-    @Test("the answer about a message id is not taken for that of an append which the stream has refused meanwhile")
+    @Test("the reply to an idempotency check is not applied to an append that was requeued ahead of it")
     func checkedBehindReturned() {
         let scene = Scene()
         scene.connect()
@@ -462,12 +462,12 @@ import Testing
         _ = (scene.sent(.publisher), scene.told())
         scene.core.onReply(.publisher, .error("ERR The ID specified in XADD is equal or smaller than the target"))
         scene.core.onReply(.publisher, text("50-0"))
-        #expect(scene.told().isEmpty, "the first message is no duplicate")
+        #expect(scene.told().isEmpty, "the first message is not a duplicate")
         scene.open(epoch: 90, next: 1)
         #expect(scene.sent(.publisher).map { String($0.prefix(4)) } == ["XADD", "SET "])
     }
 
-    @Test("a message id is checked again if its append could not be sent for half a second", arguments: [400, 600])
+    @Test("an idempotency key is checked again if its append is delayed by 500 ms", arguments: [400, 600])
     func reservationEnds(_ milliseconds: UInt64) {
         let scene = Scene()
         scene.connect()
@@ -481,7 +481,7 @@ import Testing
         #expect(scene.sent(.publisher).map { String($0.prefix(4)) } == [milliseconds < 500 ? "XADD" : "SET "])
     }
 
-    @Test("after a failover, message ids are reserved again")
+    @Test("after a failover, idempotency keys are reserved again")
     func reservedAgain() {
         let scene = Scene()
         scene.connect()
@@ -490,7 +490,7 @@ import Testing
         _ = scene.sent(.publisher)
         scene.core.onReply(.publisher, .null)
         #expect(scene.sent(.publisher).map { String($0.prefix(4)) } == ["XADD"])
-        // The stream is gone. Before it is made anew, so is the master.
+        // The stream is gone, and the master fails before it is recreated.
         scene.core.onReply(.publisher, .null)
         scene.core.onLinkLost("reset")
         _ = scene.pooled()
@@ -525,7 +525,7 @@ import Testing
         guard case .published(_, .failure(.timeout))? = scene.told().first else { return #expect(Bool(false)) }
     }
 
-    @Test("during the fallback a room that is known can be joined, where this node has left off")
+    @Test("during the fallback, a known room can be joined at the last position read")
     func joinWithoutRedis() {
         let scene = Scene { $0.retryAttempts = 0 }
         scene.connect()
@@ -551,7 +551,7 @@ import Testing
         scene.open(epoch: 50, next: 1)
         #expect(scene.sent(.publisher).count == 4)
         for _ in 1...4 { scene.core.onReply(.publisher, .error("BUSY Redis is busy running a script.")) }
-        #expect(scene.sent(.publisher).isEmpty && scene.told().isEmpty, "not at once")
+        #expect(scene.sent(.publisher).isEmpty && scene.told().isEmpty, "not immediately")
         scene.step(60)
         #expect(
             scene.sent(.publisher).filter { $0.hasPrefix("PUBLISH chat_system:") }.map { String($0.suffix(1)) } == [
@@ -588,7 +588,7 @@ import Testing
         #expect(scene.disconnects().first?.contains("&chat_system*") == true)
     }
 
-    @Test("a replica that only the pool has met ends the link")
+    @Test("a READONLY error on a pooled connection drops the link")
     func readOnlyPool() {
         let scene = Scene()
         scene.connect()
@@ -598,7 +598,7 @@ import Testing
         #expect(scene.disconnects().first?.hasPrefix("READONLY") == true)
     }
 
-    @Test("a server that is no master, or is loading, is left", arguments: ["READONLY x", "LOADING y"])
+    @Test("the link to a replica or a loading server is dropped", arguments: ["READONLY x", "LOADING y"])
     func notMaster(_ error: String) {
         let scene = Scene()
         scene.connect()

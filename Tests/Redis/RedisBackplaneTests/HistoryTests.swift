@@ -8,7 +8,7 @@ import Testing
 
 /// Failovers and crashes that lose the end of a stream, in every order in which nodes may notice.
 @Suite struct HistoryTests {
-    /// Seven messages that a replica has, and three that it has not; two nodes with a member each have heard them all.
+    /// The replica has seven of ten messages. Two nodes, with one subscriber each, have received all ten.
     private func failover() -> (nodes: [ModelNode], replica: ModelRedis, old: UInt64) {
         let master = ModelRedis("h1")
         let nodes = [ModelNode("n1"), ModelNode("n2", wall: 900)]
@@ -28,7 +28,7 @@ import Testing
         return (nodes, replica, nodes[0].heard[0].epoch)
     }
 
-    /// No position has ever stood for two messages.
+    /// Checks that no position was ever used for two different messages.
     private func expectDistinct(_ nodes: [ModelNode], _ order: some CustomStringConvertible) {
         var known: [[UInt64]: String] = [:]
         for message in nodes.flatMap({ $0.heard + $0.acknowledged }) {
@@ -49,7 +49,7 @@ import Testing
         rest.isEmpty ? [[]] : rest.flatMap { step in permutations(rest.filter { $0 != step }).map { [step] + $0 } }
     }
 
-    @Test("a failover that lost messages begins one new epoch for all nodes, in whatever order they come and publish")
+    @Test("a lossy failover starts one new epoch, in whatever order nodes reconnect and publish")
     func orders() {
         for order in Self.permutations(Step.allCases) {
             let (nodes, replica, old) = failover()
@@ -71,7 +71,8 @@ import Testing
             #expect(new > old && nodes.allSatisfy { $0.head?.epoch == new && $0.resets == 1 }, "\(order)")
             let reply = nodes[1].history(from: 1)
             #expect(reply?.publications.map(\.offset) == Array(1...11), "what has survived is kept: \(order)")
-            // Whoever was told of the new epoch before a message came hears it; the history has it for the others.
+            // Nodes that knew the new epoch before a message was published receive it live. The others find it in the
+            // history.
             for node in nodes {
                 let heard = node.heard.filter { $0.epoch == new }.map(\.offset)
                 #expect(heard.count >= 2 && heard == Array((1...11).suffix(heard.count)), "\(order): \(heard)")
@@ -80,7 +81,7 @@ import Testing
         }
     }
 
-    @Test("a node that dies with the server is no loss: the epoch is new although nobody remembers the lost messages")
+    @Test("the epoch changes even if no surviving node has seen the lost messages")
     func nobodyRemembers() {
         let (_, replica, old) = failover()
         let fresh = ModelNode("n3")
@@ -90,7 +91,7 @@ import Testing
         #expect(fresh.acknowledged.last?.offset == 8 && (fresh.acknowledged.last?.epoch ?? 0) > old)
     }
 
-    @Test("two nodes that look at the same time agree on one epoch")
+    @Test("two nodes that renew concurrently agree on one epoch")
     func race() {
         let (nodes, replica, old) = failover()
         for node in nodes {
@@ -108,7 +109,7 @@ import Testing
         expectDistinct(nodes, "race")
     }
 
-    @Test("a node that looks while another begins the epoch keeps the numbering, with either clock ahead")
+    @Test("a node that reads during another's renewal keeps the numbering, whichever clock is ahead")
     func interruptedLook() {
         for (first, second) in [(0, 1), (1, 0)] {
             let (nodes, replica, old) = failover()
@@ -122,12 +123,12 @@ import Testing
         }
     }
 
-    @Test("a message that slips in under the old epoch before the new one begins keeps its place, and then none does")
+    @Test("an append to the old epoch keeps its offset before the renewal, and is rejected after it")
     func lateAppend() {
         let (nodes, replica, old) = failover()
         nodes[0].holdsTransactions = true
         nodes[0].connect(replica)
-        // A node that has not noticed, perhaps of an older program.
+        // A node that has not noticed, perhaps running an older version.
         let late = "XADD chat_system:stream:r NOMKSTREAM \(old)-* data 1 time 5"
         #expect(replica(late) == .bulk(Array("\(old)-7".utf8)))
         nodes[0].holdsTransactions = false
@@ -159,7 +160,7 @@ import Testing
         }
     }
 
-    @Test("a consumer goes on behind what it has acknowledged, and is told when some of that was lost")
+    @Test("a consumer resumes after its cursor, and is notified if acknowledged messages were lost")
     func consumers() {
         let master = ModelRedis("h1")
         let node = ModelNode("n1")
@@ -182,7 +183,7 @@ import Testing
         replica.promote("h2")
         node.connect(replica)
         node.publish("other 8")
-        // What it had acknowledged at the old server, and tells the new one.
+        // Offsets that were acknowledged on the old server are carried over to the new one.
         #expect(node.history(from: 1, consumer: "slow")?.cursor == 3)
         #expect(node.history(from: 1, consumer: "quick")?.cursor == 7)
         #expect(node.history(from: 1, consumer: "quick")?.isCursorOfFormerEpoch == false)
@@ -190,10 +191,10 @@ import Testing
             replica("XGROUP SETID chat_system:stream:r consumer:quick \(node.acknowledged[0].epoch)-7") == .simple("OK")
         )
         let cut = node.history(from: 1, consumer: "quick")
-        #expect(cut?.cursor == 7 && cut?.isCursorOfFormerEpoch == true, "its message 8 was another one")
+        #expect(cut?.cursor == 7 && cut?.isCursorOfFormerEpoch == true, "it saw a different message 8")
         acknowledge("slow", 8)
         #expect(node.history(from: 1, consumer: "slow")?.cursor == 8)
-        // And over the next one.
+        // The same holds after another failover.
         let third = replica.replica("a third process")
         third.promote("h3")
         node.connect(third)
@@ -216,7 +217,7 @@ import Testing
             let next = master.replica(isPlanned ? "another process" : "the next run")
             if isPlanned {
                 next.promote("h2")
-                // The old master has followed without giving anything up.
+                // The old master now follows the new one without having discarded any data.
                 (master.isReplica, master.former, master.id) = (true, "h1", "h2")
             } else {
                 (next.id, next.isReplica, next.isLogged) = ("h2", false, true)
@@ -231,7 +232,7 @@ import Testing
         }
     }
 
-    @Test("where INFO is forbidden, a stream that ends before what was seen is a new epoch")
+    @Test("if INFO is forbidden, a stream shorter than previously seen gets a new epoch")
     func silent() {
         let master = ModelRedis("h1")
         master.isSilent = true
@@ -253,7 +254,7 @@ import Testing
         #expect(node.resets == 1 && node.head?.epoch == same, "nothing is missing this time")
     }
 
-    @Test("the master of a link that becomes a replica is left, and a new id alone costs nothing")
+    @Test("a demoted master is dropped, but a new replication id alone is harmless")
     func watch() {
         let master = ModelRedis("h1")
         let node = ModelNode("n1")
@@ -313,13 +314,13 @@ import Testing
         #expect(!isContinued(history("b")) && !isContinued(history("b", "a", isLogged: true)))
         #expect(!isContinued(history("")))
         var witness = history("b", "a", run: "1")
-        #expect(!isContinued(history("b", "a"), by: witness), "it still believes to be a master")
+        #expect(!isContinued(history("b", "a"), by: witness), "it still considers itself a master")
         witness.isReplica = true
         #expect(isContinued(history("b", "a"), by: witness))
         witness.run = "3"
         #expect(!isContinued(history("b", "a"), by: witness), "it was restarted, and may have lost as much")
         witness.run = "1"
         witness.former = ""
-        #expect(!isContinued(history("b", "a"), by: witness), "it was sent everything anew")
+        #expect(!isContinued(history("b", "a"), by: witness), "it needed a full resynchronization")
     }
 }

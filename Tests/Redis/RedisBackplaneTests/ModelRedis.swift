@@ -7,8 +7,8 @@ import Rooms
 
 @testable import Hubs
 
-/// A Redis of values: its keys are the shim's, which are tested against redis-server. A replica is a copy of an earlier
-/// moment, so a test decides how much of the tail a failover loses.
+/// An in-memory Redis built on Vencejo's own `Keyspace`, which is tested against redis-server. A replica is a
+/// point-in-time snapshot, so a test controls how much of the tail a failover loses.
 final class ModelRedis {
     var keys = Keyspace(seed: 1)
     var id: String
@@ -19,7 +19,7 @@ final class ModelRedis {
     /// `INFO` and `CONFIG` are refused.
     var isSilent = false
     private static let commands = Dictionary(uniqueKeysWithValues: Command.onKeys.map { ($0.name, $0) })
-    /// The versions that `WATCH` goes by, for streams whose last changes it does not notice.
+    /// The versions that `WATCH` sees, for streams whose latest changes it does not detect.
     private var watched: [[UInt8]: UInt64] = [:]
 
     init(_ id: String) {
@@ -28,7 +28,7 @@ final class ModelRedis {
         keys.now = 1_700_000_000_000
     }
 
-    /// A replica's keys as they are now, in a server of its own.
+    /// Returns a replica with a snapshot of the current keys.
     func replica(_ run: String) -> ModelRedis {
         let copy = ModelRedis(id)
         copy.keys = keys
@@ -88,7 +88,7 @@ final class ModelRedis {
     func version(of key: [UInt8]) -> UInt64 { watched[key] ?? keys.watchVersion(0, key) }
 }
 
-/// A node's backplane at a `ModelRedis`, with one hub that has one member, who subscribes again when it is told to.
+/// A node's backplane connected to a `ModelRedis`. Its one hub has one subscriber, which resubscribes after a reset.
 final class ModelNode {
     struct Heard: Hashable {
         var epoch: UInt64
@@ -105,9 +105,9 @@ final class ModelNode {
     private(set) var disconnects: [String] = []
     /// The room's epoch and next offset, as the hub was told when it registered.
     private(set) var head: RoomHead?
-    /// Transactions stop between their look and their change, until `finish`.
+    /// Transactions pause between their reads and their writes, until `finish`.
     var holdsTransactions = false
-    /// Happens once, in the middle of a transaction's look.
+    /// Called once, in the middle of a transaction's reads.
     var duringLook: (() -> Void)?
     private var held: [(id: UInt64, next: [RESPCommand], watched: [[UInt8]: UInt64])] = []
     private var server: ModelRedis?
@@ -135,7 +135,7 @@ final class ModelNode {
         pass(1000)
     }
 
-    /// The link is gone, and what was on it.
+    /// Drops the link and everything in flight on it.
     func lose() {
         guard server != nil else { return }
         server = nil
@@ -168,7 +168,7 @@ final class ModelNode {
         tell(.publish(hub: 1, token, PartitionID(0), command: command, deadline: .distantFuture, isCounted: false))
     }
 
-    /// What the room's history says from an offset on.
+    /// Fetches the room's history from an offset.
     func history(from offset: UInt64, consumer: String = "") -> FetchReply? {
         replies = []
         tell(
@@ -189,7 +189,7 @@ final class ModelNode {
         return replies.first
     }
 
-    /// Lets held transactions go on.
+    /// Resumes paused transactions.
     func finish() {
         let ready = held
         held = []
@@ -197,7 +197,7 @@ final class ModelNode {
         settle()
     }
 
-    /// Does what the core wants until nothing more comes of it.
+    /// Performs the backplane's directives until there are none left.
     func settle() {
         core.settle()
         while !core.outbox.isEmpty {
@@ -254,7 +254,7 @@ final class ModelNode {
         }
     }
 
-    /// MULTI … EXEC, where the keys are still what they were.
+    /// Runs MULTI … EXEC if the watched keys are unchanged.
     private func execute(_ commands: [RESPCommand], _ watched: [[UInt8]: UInt64]) -> [RESPValue]? {
         guard let server else { return nil }
         precondition(commands.first?.name == "MULTI" && commands.last?.name == "EXEC")

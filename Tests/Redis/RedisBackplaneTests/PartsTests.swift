@@ -5,7 +5,7 @@ import RedisBackplane
 import Rooms
 import Testing
 
-/// For calls that change what they are asked of, which `#expect` cannot hold.
+/// For mutating calls, which `#expect` does not accept.
 private func check(_ holds: Bool, _ comment: Comment? = nil, at location: SourceLocation = #_sourceLocation) {
     #expect(holds, comment, sourceLocation: location)
 }
@@ -49,7 +49,7 @@ private func check(_ holds: Bool, _ comment: Comment? = nil, at location: Source
         }
     }
 
-    @Test("two minutes without Redis: attempts are ever further apart, with jitter, and the breaker is open")
+    @Test("two minutes without Redis: attempts back off with jitter, and the breaker is open")
     func spacing() {
         var spacings: [[UInt64]] = []
         for seed in 1...8 {
@@ -71,10 +71,10 @@ private func check(_ holds: Bool, _ comment: Comment? = nil, at location: Source
             }
             spacings.append(gaps)
         }
-        #expect(Set(spacings).count == spacings.count, "nodes do not come back together")
+        #expect(Set(spacings).count == spacings.count, "nodes do not reconnect simultaneously")
     }
 
-    @Test("a successor that is named is tried at once, however long the pause was")
+    @Test("a new master is tried immediately, however long the backoff was")
     func hurry() {
         var link = LinkState(retries: 1, base: .milliseconds(100), ceiling: .seconds(600), seed: 5)
         var now = Instant.zero
@@ -89,7 +89,7 @@ private func check(_ holds: Bool, _ comment: Comment? = nil, at location: Source
         check(link.begin(at: now + .milliseconds(100)), "pauses begin small again")
     }
 
-    @Test("the first attempt that restores everything ends the fallback, and the count begins anew")
+    @Test("the first fully restored link ends the fallback and resets the failure count")
     func recovery() {
         var link = LinkState(retries: 1, base: .milliseconds(100), ceiling: .seconds(1), seed: 3)
         var now = Instant.zero
@@ -109,7 +109,7 @@ private func check(_ holds: Bool, _ comment: Comment? = nil, at location: Source
 }
 
 @Suite struct SubscriptionTableTests {
-    @Test("after a reconnect everything wanted is asked for again, in batches, and counted when confirmed")
+    @Test("after a reconnect, all subscriptions are restored in batches, and counted when confirmed")
     func restore() {
         var table = SubscriptionTable()
         #expect(table.isComplete)
@@ -167,7 +167,7 @@ private func check(_ holds: Bool, _ comment: Comment? = nil, at location: Source
         MessageBody(payload: Array(payload.utf8)[...], isJSON: isJSON, timeToLive: ttl, tags: Array(tags.utf8)[...])
     }
 
-    @Test("a message is published as its own JSON, and only what JSON cannot say is wrapped, in JSON too")
+    @Test("a message is published as plain JSON, and only wrapped in a JSON envelope if necessary")
     func roundTrips() throws {
         let plain = body(#"{"type":"message","content":"hé","user":"ann"}"#)
         #expect(text(ChannelPayload.encode(plain.encoded()[...], policyTimeToLive: 0)) == text(Array(plain.payload)))
@@ -223,7 +223,7 @@ private func check(_ holds: Bool, _ comment: Comment? = nil, at location: Source
         for bad in ["", "1", "1-", "-1", "a-b", "1-2-3", "99999999999999999999-1"] { #expect(StreamID(bad) == nil) }
     }
 
-    @Test("an entry keeps a message's parts, and what others wrote is not taken at its word")
+    @Test("an entry preserves a message's fields, and foreign entries are validated")
     func entries() throws {
         let body = MessageBody(
             payload: Array(#"{"n":1}"#.utf8)[...],
@@ -264,7 +264,7 @@ private func check(_ holds: Bool, _ comment: Comment? = nil, at location: Source
         items.map { String(decoding: $0.body, as: UTF8.self) }
     }
 
-    @Test("what was sent, not answered and not heard is sent again, or delivered here when retrying is off")
+    @Test("a publish without a reply or echo is retried, or delivered locally if retries are off")
     func loss() {
         for retry in [true, false] {
             var queue = PublishQueue(limit: 100, byteLimit: 1000, window: 4)
@@ -279,11 +279,11 @@ private func check(_ holds: Bool, _ comment: Comment? = nil, at location: Source
             #expect(texts(local) == (retry ? [] : ["c", "d"]))
             var again: [String] = []
             while let next = queue.next() { again += texts([next]) }
-            #expect(again == (retry ? ["c", "d", "e"] : ["e"]), "b was heard; order is kept")
+            #expect(again == (retry ? ["c", "d", "e"] : ["e"]), "b was echoed; order is kept")
         }
     }
 
-    @Test("nothing waits beyond its bounds: what does not fit, or is late, is delivered here")
+    @Test("messages that overflow the queue or wait too long are delivered locally")
     func bounds() {
         var queue = PublishQueue(limit: 2, byteLimit: 5, window: 1)
         check(queue.append(item("1", at: 5)).isEmpty)

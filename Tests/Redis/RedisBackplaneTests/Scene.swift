@@ -5,7 +5,7 @@ import RESP
 import RedisBackplane
 import Rooms
 
-/// A backplane whose connections are the test itself.
+/// A backplane for which the test plays the part of Redis.
 final class Scene {
     let core: Backplane
     var now = Instant(nanoseconds: 1_000_000_000)
@@ -84,7 +84,7 @@ final class Scene {
         return found
     }
 
-    /// Up to the moment when every subscription is confirmed.
+    /// Connects and confirms every subscription.
     func connect() {
         step(60_000)
         core.onConnected(readers: [77])
@@ -95,7 +95,7 @@ final class Scene {
         _ = sent(.publisher)
     }
 
-    /// What the server says of itself before anything else.
+    /// Replies to the initial queries about the server's history.
     func tellHistory() {
         for command in sent(.publisher) {
             let section = ["INFO server": "run_id:1", "INFO replication": "role:master\r\nmaster_replid:h"][command]

@@ -21,7 +21,7 @@ import Testing
         .array([text("50-\(offset - 1)"), .array(["data", "1", "time", "\(time)", "id", "k\(offset)"].map(text))])
     }
 
-    @Test("a copy begins behind what the cluster has, fills small holes, and leaves out what is before a large one")
+    @Test("a copy resumes after what the cluster has, fills small gaps, and drops what precedes a large one")
     func pages() throws {
         var copy = try copy(1, 9002)
         let goesOn = copy.goOn(after: Position(epoch: 50, offset: 2))

@@ -2,31 +2,31 @@ import Foundation
 import Glibc
 import Locks
 
-/// A redis-server of a test's own, without persistence unless it is asked for, or a node of Vencejo whose shim stands
-/// in for one (`shims`). `stop` leaves nothing behind; a process that dies takes its server with it.
+/// A redis-server owned by a test, without persistence unless requested, or a Vencejo node that stands in for one
+/// (`vencejoNodes`). `stop` cleans up everything, and the server is killed if the test process dies.
 public final class RedisProcess: Sendable {
-    /// Why there is no server.
+    /// Why the server is unavailable.
     public struct Failure: Error, CustomStringConvertible {
-        /// For people.
+        /// A human-readable reason.
         public let description: String
     }
 
-    /// Where it listens, on loopback.
+    /// The port on the loopback interface.
     public let port: Int
-    /// Where it answers as a Sentinel; 0: nowhere.
+    /// The Sentinel port, or 0 if there is none.
     public let sentinelPort: Int
-    /// Its own, for what it writes.
+    /// The server's private working directory.
     public let directory: String
     private let program: [String]
-    /// What it answers, with `answer` in the reply, when it serves.
+    /// The readiness check: a command, and a string that its reply must contain.
     private let question: (command: [String], answer: String)
     private let running = Lock<Process?>(nil)
 
-    /// Nil where none is installed.
+    /// The path of redis-server, or nil if it is not installed.
     public static let executable = ["/usr/bin/redis-server", "/usr/local/bin/redis-server"].first {
         FileManager.default.isExecutableFile(atPath: $0)
     }
-    /// What tests that need one ask first.
+    /// The condition for tests that need redis-server.
     public static var isInstalled: Bool { executable != nil }
 
     /// A redis-server. `arguments` follow the port; the first may be a configuration file.
@@ -58,10 +58,10 @@ public final class RedisProcess: Sendable {
 
     deinit { stop() }
 
-    /// Returns when it answers.
+    /// Starts the server and waits until it is ready.
     public func start() throws { try RedisProcess.start([self]) }
 
-    /// Starts them all, which may need each other to serve; returns when each of them answers.
+    /// Starts all servers before waiting for any, because they may need each other to become ready.
     public static func start(_ all: [RedisProcess]) throws {
         for server in all { try server.launch() }
         for server in all { try server.awaitAnswer() }
@@ -69,7 +69,7 @@ public final class RedisProcess: Sendable {
 
     private func launch() throws {
         let process = Process()
-        // The shell waits for the end of its input, which is this process's end too, and then ends the server.
+        // The shell kills the server when its stdin closes, which also happens if this process exits.
         process.executableURL = URL(fileURLWithPath: "/bin/sh")
         let script = #""$@" >log 2>&1 & pid=$!; trap 'kill -9 $pid' TERM; cat; kill -9 $pid; wait $pid"#
         process.arguments = ["-c", script, "redis"] + program
@@ -77,9 +77,9 @@ public final class RedisProcess: Sendable {
         let input = Pipe()
         process.standardInput = input
         process.standardOutput = FileHandle.nullDevice
-        // Where the shell says that it was killed.
+        // Suppresses the shell's "Killed" message.
         process.standardError = FileHandle.nullDevice
-        // A node would take the tests' own variables for settings.
+        // A node would mistake the tests' environment variables for settings.
         process.environment = ProcessInfo.processInfo.environment.filter { !$0.key.hasPrefix("VENCEJO_") }
         try process.run()
         running.withLock { $0 = process }
@@ -88,7 +88,7 @@ public final class RedisProcess: Sendable {
 
     private func awaitAnswer() throws {
         for _ in 0..<3000 {
-            // With a password it answers, too.
+            // NOAUTH also shows that the server is up.
             if let reply = try? command(question.command),
                 reply.contains(question.answer) || reply.contains("NOAUTH")
             {
@@ -101,10 +101,10 @@ public final class RedisProcess: Sendable {
 
     private let inputs = Lock<Pipe?>(nil)
 
-    /// What it has printed.
+    /// The server's output so far.
     public func log() throws -> String { try String(contentsOfFile: directory + "/log", encoding: .utf8) }
 
-    /// kill -9, as a crash: returns when it is gone.
+    /// Simulates a crash with SIGKILL, and waits for the process to exit.
     public func kill() {
         let process = running.withLock { process -> Process? in
             defer { process = nil }
@@ -117,20 +117,20 @@ public final class RedisProcess: Sendable {
         process?.waitUntilExit()
     }
 
-    /// Ends it and deletes what it left.
+    /// Kills the server and deletes its files.
     public func stop() {
         kill()
         try? FileManager.default.removeItem(atPath: directory)
     }
 
-    /// A connection that is only there, and takes one of the server's places for clients.
+    /// An idle connection that occupies one of the server's client slots.
     public struct Holder {
         fileprivate let descriptor: Int32
-        /// Gives the place back.
+        /// Frees the slot.
         public func close() { _ = Glibc.close(descriptor) }
     }
 
-    /// Connects and says nothing.
+    /// Opens a connection without sending anything.
     public func hold() throws -> Holder { Holder(descriptor: try connected()) }
 
     private func connected() throws -> Int32 {
@@ -153,13 +153,13 @@ public final class RedisProcess: Sendable {
         return descriptor
     }
 
-    /// One command over a connection of its own; the raw reply.
+    /// Sends one command on a new connection, and returns the raw reply.
     @discardableResult
     public func command(_ words: [String]) throws -> String {
         let descriptor = try connected()
         defer { close(descriptor) }
         var text = ""
-        // QUIT ends the connection behind the reply, so that its end is known.
+        // QUIT closes the connection after the reply, which marks where the reply ends.
         for words in [words, ["QUIT"]] {
             text += "*\(words.count)\r\n" + words.map { "$\($0.utf8.count)\r\n\($0)\r\n" }.joined()
         }

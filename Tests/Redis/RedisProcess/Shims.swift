@@ -2,15 +2,15 @@ import Foundation
 import Glibc
 
 extension RedisProcess {
-    /// The program that was built with these tests, or `VENCEJO_BIN`.
+    /// The binary that was built with these tests, or `VENCEJO_BIN`.
     private static let vencejo: String = {
         if let named = ProcessInfo.processInfo.environment["VENCEJO_BIN"] { return named }
         let own = (try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")) ?? ""
         return URL(fileURLWithPath: own).deletingLastPathComponent().path + "/vencejo"
     }()
 
-    /// The nodes of a cluster, not started: real processes, whose keys are on disk and outlive `kill`. `port` gives
-    /// ports that are free.
+    /// Creates the nodes of a cluster without starting them. They are real processes whose keys survive `kill`. `port`
+    /// returns free ports.
     public static func shims(_ count: Int = 1, password: String = "", port: () -> Int) throws -> [RedisProcess] {
         var text = """
             [cluster]
@@ -28,7 +28,7 @@ extension RedisProcess {
             host = "127.0.0.1"
 
             """
-        // As the shipped cluster.toml has it: what the adapter publishes on channels is not stored.
+        // As in the example configuration, what the adapter publishes on channels is not stored.
         for (prefix, deliveryClass) in [("", "guaranteed"), ("chat_system", "best_effort")] {
             text += """
                 [[namespace]]
@@ -62,7 +62,7 @@ extension RedisProcess {
                     port: resp,
                     sentinelPort: sentinel,
                     program: [vencejo, "serve", "--node", "n\(index + 1)", "--config", "\(directory)/cluster.toml"],
-                    // The owner of the keys answers that, so there is one.
+                    // Only the owner of the keys can answer this, so a reply shows that there is one.
                     question: (["DBSIZE"], ":")
                 )
             )

@@ -24,7 +24,7 @@ extension CommandContext {
         case "genpass": makePassword(arguments)
         case "log": showAccessLog(arguments)
         case "cat": showCategories(arguments)
-        // Every change is durable on all nodes before it is answered.
+        // Nothing to do: every change is durable on all nodes before it is acknowledged.
         case "load", "save": reply.ok()
         default: help("ACL", CommandContext.aclHelp)
         }
@@ -80,13 +80,13 @@ extension CommandContext {
         guard !AccessSelector.hasSpaces(name), !name.isEmpty, name.count <= RESPSettings.userNameMax else {
             return fail(
                 name.isEmpty || name.count > RESPSettings.userNameMax
-                    ? "ERR a username has 1 to \(RESPSettings.userNameMax) bytes"
+                    ? "ERR a username must have 1 to \(RESPSettings.userNameMax) bytes"
                     : "ERR Usernames can't contain spaces or null characters"
             )
         }
-        // Each rule is compared with those before it.
+        // Each rule is compared with those before it, so the cost is quadratic.
         guard arguments.count - 3 <= RESPSettings.userRulesMax else {
-            return fail("ERR too many rules at once: at most \(RESPSettings.userRulesMax)")
+            return fail("ERR too many rules in one command: at most \(RESPSettings.userRulesMax)")
         }
         let digest = shard.node.actions.digest
         changeUsers { users throws(RedisUser.RuleRefusal) in
@@ -109,7 +109,7 @@ extension CommandContext {
         }
     }
 
-    // MARK: Questions
+    // MARK: Queries
 
     private func tryCommand(_ arguments: [[UInt8]]) {
         func shown(_ word: [UInt8]) -> String { String(decoding: word.prefix(128), as: UTF8.self) }

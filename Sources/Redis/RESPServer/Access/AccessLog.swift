@@ -32,7 +32,7 @@ struct AccessLog: Sendable {
     private static let compared = 10
     private static let window: Timestamp = 60_000
 
-    /// A refusal like a recent one is counted with it.
+    /// A refusal that matches a recent entry increments that entry's count.
     mutating func add(_ entry: Entry, limit: Int) {
         var entry = entry
         if let known = entries.prefix(AccessLog.compared).firstIndex(where: { $0.isLike(entry) }) {

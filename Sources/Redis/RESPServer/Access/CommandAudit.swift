@@ -1,6 +1,6 @@
 import Keys
 
-/// Decides which commands of Redis clients go into the audit trail, and in what words. Values never do.
+/// Decides which Redis commands go into the audit trail, and how they are described. Values are never recorded.
 package struct CommandAudit: Sendable {
     package struct Record: Sendable {
         package enum Kind: Sendable {
@@ -19,7 +19,7 @@ package struct CommandAudit: Sendable {
         package var isFromScript = false
     }
 
-    /// The administrative commands, with their subcommands if only some of them are.
+    /// The administrative commands. An empty set covers all subcommands.
     static let administrative: [String: Set<String>] = [
         "flushall": [], "flushdb": [], "swapdb": [], "monitor": [], "sync": [], "save": [], "bgsave": [],
         "config": ["set", "resetstat"], "client": ["kill", "pause", "unpause"], "slowlog": ["reset"],
@@ -39,7 +39,7 @@ package struct CommandAudit: Sendable {
 
     func note(_ command: Command, _ arguments: [[UInt8]], by client: ClientFacts) {
         var words = command.name.split(separator: "|").map(String.init)
-        // The table of commands does not have its subcommands.
+        // The command registry does not list SENTINEL's subcommands.
         if words == ["sentinel"], arguments.count > 1 { words.append(text(arguments[1]).lowercased()) }
         let name = words.joined(separator: " ").uppercased()
         if let listed = CommandAudit.administrative[words[0]], listed.isEmpty || words.contains(where: listed.contains)

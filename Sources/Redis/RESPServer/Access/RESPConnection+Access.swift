@@ -2,7 +2,7 @@ import Hubs
 import Keys
 import Primitives
 
-/// Who the client is, and what it may do.
+/// Authentication and permissions.
 extension RESPConnection {
     private var user: RedisUser { client.user }
 
@@ -10,7 +10,7 @@ extension RESPConnection {
 
     /// Returns false if there is no such user, or the password is wrong.
     func logIn(_ name: [UInt8], _ password: [UInt8]) -> Bool {
-        // Made for unknown users, too, so that the time does not tell which names exist.
+        // Hashed for unknown users too, so that timing does not reveal which names exist.
         let digest = shard.node.actions.digest(password)
         guard let found = shard.users[name], found.accepts(digest) else {
             note(.auth, commandInHand.arguments.first ?? [], user: name)
@@ -20,8 +20,8 @@ extension RESPConnection {
         return true
     }
 
-    /// Called when users have changed. A client of a removed user is closed, and so is one that listens to channels
-    /// that its user may not use any more.
+    /// Called when users have changed. Disconnects the client if its user was removed, or may no longer use a channel
+    /// that it is subscribed to.
     func follow(_ users: UserTable) {
         // A client that changes users gets its reply first.
         if case .users = pipeline.awaited { return }
@@ -35,8 +35,8 @@ extension RESPConnection {
 
     typealias UserChange = (UserTable) throws(RedisUser.RuleRefusal) -> [RESPUserChange]
 
-    /// Changes users in the whole cluster. `change` says how, and is asked again if somebody else has changed users
-    /// meanwhile. `done` gets the number of changed users.
+    /// Changes users across the cluster. `change` computes the changes, and is called again after a concurrent update.
+    /// `done` receives the number of changed users.
     func changeUsers(_ change: @escaping UserChange, done: @escaping (Int) -> Void) {
         let changes: [RESPUserChange]
         do throws(RedisUser.RuleRefusal) {
@@ -73,7 +73,7 @@ extension RESPConnection {
     private func audit(_ changes: [RESPUserChange]) {
         func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8.self) }
         for change in changes {
-            // The digests of passwords could be tried out.
+            // Password hashes are omitted, because they could be brute-forced.
             let rules = change.rules.map { $0.split(separator: 32).filter { $0.first != UInt8(ascii: "#") } }
             let words = rules.map { ["SETUSER", text(change.name)] + $0.map { text(Array($0)) } }
             let command = (["ACL"] + (words ?? ["DELUSER", text(change.name)])).joined(separator: " ")
@@ -98,8 +98,8 @@ extension RESPConnection {
         return user.refusal(number, command, arguments) == nil && sortRefusal(command, number, arguments) == nil
     }
 
-    /// Returns why the user may not make a call, or nil, and notes a refusal for ACL LOG. `row` is that of the command,
-    /// not of a subcommand.
+    /// Returns why the user may not run a command, or nil, and records a refusal for ACL LOG. `row` is the command's,
+    /// not a subcommand's.
     func refusalOfUser(_ row: Int, _ arguments: [[UInt8]]) -> String? {
         let (command, number) = table.ruled(row, arguments.count > 1 ? arguments[1] : [])
         guard let refusal = user.refusal(number, command, arguments) else {
@@ -126,13 +126,13 @@ extension RESPConnection {
         return SortOptions.refusal(arguments).map { "ERR " + $0 }
     }
 
-    /// Returns the call with the rules for its script, if it runs one.
+    /// Prepends the script rules if the command runs a script.
     func withScriptRules(_ row: Int, _ arguments: [[UInt8]]) -> [[UInt8]] {
         table.rows[row].traits.contains(.script) ? scriptRules(needsLimits: true).arguments + arguments : arguments
     }
 
-    /// What the user may do, the sizes that channels take, and the wish to know what a script calls if there is a
-    /// monitor.
+    /// The user's permissions, the channels' message size limits and, if a client is running MONITOR, a request to
+    /// report the script's calls.
     func scriptRules(needsLimits: Bool) -> ScriptRules {
         var rules = user.allowsEverything ? [] : ScriptCaller.limiting([], to: user.scriptRules)
         guard shard.broker.featureLevel >= FeatureLevel.scriptLimits else {
@@ -143,7 +143,7 @@ extension RESPConnection {
         return ScriptRules(arguments: rules, hasLimits: true)
     }
 
-    /// Removes what a unit tells of its scripts from its replies. Refusals are for ACL LOG, and calls for monitors.
+    /// Strips the script notes from a batch's replies, and passes them on to ACL LOG, the audit trail and monitors.
     func withoutNotes(_ replies: [UInt8]) -> [UInt8] {
         guard replies.last != UInt8(ascii: "\n") else { return replies }
         var replies = replies
@@ -160,18 +160,18 @@ extension RESPConnection {
         return replies
     }
 
-    /// The node's log gets neither keys nor unknown names: the former often contain ids of sessions, and the latter may
-    /// be passwords in the wrong place.
+    /// Neither keys nor unknown user names are logged: keys often contain session ids, and an unknown name may be a
+    /// password typed into the wrong field.
     private func tell(_ reason: AccessLog.Entry.Reason, _ object: [UInt8], user name: [UInt8]?) {
         switch reason {
         case .auth:
             shard.note(.credentials) {
-                guard let name, let known = shard.users[name] else { return "\(client.address): there is no such user" }
+                guard let name, let known = shard.users[name] else { return "\(client.address): no such user" }
                 return
-                    "\(client.address): wrong password for the user \(RESPConnection.shown(known.name)), or it is off"
+                    "\(client.address): wrong password for the user \(RESPConnection.shown(known.name)), or it is disabled"
             }
-        case .command: note(.permission, "it may not run \(RESPConnection.shown(object))")
-        case .key, .channel: note(.permission, "it may not use a \(reason), which ACL LOG names")
+        case .command: note(.permission, "no permission to run \(RESPConnection.shown(object))")
+        case .key, .channel: note(.permission, "no permission for a \(reason) (see ACL LOG)")
         }
     }
 

@@ -1,8 +1,8 @@
 import Keys
 import Primitives
 
-/// A user of Redis's access control lists. It never changes: `ACL SETUSER` makes another one of the same name.
-/// Source: https://redis.io/docs/latest/commands/acl-setuser/
+/// A Redis ACL user. It is immutable: `ACL SETUSER` creates a new one with the same name. Source:
+/// https://redis.io/docs/latest/commands/acl-setuser/
 final class RedisUser: Sendable {
     /// Clients belong to this user until they log in.
     static let defaultName = Array("default".utf8)
@@ -31,13 +31,13 @@ final class RedisUser: Sendable {
         scriptRules = allowsEverything ? [] : rules.selectors.map { $0.textForScripts(catalog) }
     }
 
-    /// A new user, who may do nothing.
+    /// A new user, without any permissions.
     convenience init(_ name: [UInt8]) {
         self.init(name, Rules(selectors: [AccessSelector(CommandRegistry.all.catalog)]))
     }
 
-    /// Reads a user as `text` describes it, which another release may have written. Rules about commands that this
-    /// program does not have change nothing. If it does not understand another rule, the user may do nothing.
+    /// Parses the output of `text`, possibly from another version. Rules for commands that this version lacks are
+    /// ignored. Any other unknown rule leaves the user without permissions.
     convenience init(_ name: [UInt8], text: [UInt8]) {
         let nothing = RedisUser(name).rules
         var rules = nothing
@@ -64,13 +64,14 @@ final class RedisUser: Sendable {
         self.init(RedisUser.defaultName, text: text)
     }
 
-    /// For example `+get` or `-get`. An unknown category that is taken away may have commands that exist here.
+    /// For example `+get` or `-get`. Denying an unknown category cannot be ignored, because it may cover commands that
+    /// exist here.
     private static func isAboutCommand(_ rule: [UInt8]) -> Bool {
         rule.first == UInt8(ascii: "+")
             || rule.first == UInt8(ascii: "-") && rule.dropFirst().first != UInt8(ascii: "@")
     }
 
-    /// Returns the user after these rules, or throws if one of them is wrong.
+    /// Returns the user with these rules applied, or throws if one is invalid.
     func changed(
         by words: some Sequence<[UInt8]>,
         digest: ([UInt8]) -> [UInt8]
@@ -82,7 +83,8 @@ final class RedisUser: Sendable {
             throw RuleRefusal(text: "Error in ACL SETUSER modifier '\(shown)': \(problem)")
         }
         let changed = RedisUser(name, rules)
-        // For example a pattern with parentheses inside a selector.
+        // Users are stored as text, so they must round-trip. A pattern with parentheses inside a selector, for example,
+        // does not.
         guard RedisUser(name, text: changed.text).rules == rules else {
             throw RuleRefusal(text: "Error in ACL SETUSER: the rules cannot be written without ambiguity")
         }
@@ -91,7 +93,7 @@ final class RedisUser: Sendable {
 
     struct RuleRefusal: Error { var text: String }
 
-    /// Joins the words between parentheses, which may be arguments of their own.
+    /// Joins a selector in parentheses that was split across several arguments.
     private static func joined(_ words: some Sequence<[UInt8]>) throws(RuleRefusal) -> [[UInt8]] {
         let (begin, end) = (UInt8(ascii: "("), UInt8(ascii: ")"))
         var rules: [[UInt8]] = []
@@ -139,12 +141,12 @@ final class RedisUser: Sendable {
         return rules.takesAnyPassword || rules.passwords.contains { RedisUser.isEqual($0, digest) }
     }
 
-    /// Takes equally long wherever the digests differ, so that the time reveals nothing.
+    /// Compares in constant time.
     private static func isEqual(_ a: [UInt8], _ b: [UInt8]) -> Bool {
         a.count == b.count && zip(a, b).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
     }
 
-    /// Returns what the user may not do of a call, or nil. `number` is that of `command` in the catalog.
+    /// Returns the part of a call that the user is denied, or nil. `number` is the index of `command` in the catalog.
     func refusal(_ number: Int, _ command: Command, _ arguments: [[UInt8]]) -> AccessRefusal? {
         var worst = AccessRefusal.command
         for selector in rules.selectors {
@@ -234,7 +236,7 @@ extension RedisUser {
 /// The users of the cluster, by name.
 package struct UserTable: Sendable {
     private var users: [[UInt8]: RedisUser]
-    /// That of the cluster's table that the users come from.
+    /// The revision of the cluster's user list that this reflects.
     private(set) var revision: UInt64 = 0
     private(set) var defaultUser: RedisUser
     /// The default user of cluster.toml.

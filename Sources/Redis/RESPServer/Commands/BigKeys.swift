@@ -2,18 +2,18 @@ import Keys
 import Primitives
 import RESP
 
-/// Keys of which clients of a node have read much at once. Such a reply holds up all other clients of its partition.
+/// Keys that have produced large replies on this node. Such a reply delays all other clients of its partition.
 ///
-/// It knows only what passes through the node, so it costs nothing while no reply is large.
+/// Only replies that pass through the node are examined, so this costs nothing until one is large.
 struct BigKeys {
-    /// A reply, by the place of its command in the unit.
+    /// A reply, identified by the index of its command in the batch.
     typealias Reply = (index: Int, bytes: Int, elements: Int)
 
-    /// From which size on a reply is a sign of a big key. 0 turns a limit off.
+    /// The reply sizes that indicate a big key. 0 disables a limit.
     struct Limits: Sendable {
         var bytes = 1 << 20 { didSet { update() } }
         var elements = 10_000 { didSet { update() } }
-        /// No shorter reply reaches a limit.
+        /// Replies shorter than this cannot reach either limit.
         private(set) var shortest = 0
 
         init() { update() }
@@ -49,7 +49,7 @@ struct BigKeys {
     /// The newest comes last.
     private(set) var entries: [Entry] = []
 
-    /// Takes the place of the key that was not read for the longest time, which may have been divided since.
+    /// Evicts the least recently read key if the list is full. That key may have been split up since.
     mutating func add(_ entry: Entry) {
         var entry = entry
         entry.key = Array(entry.key.prefix(BigKeys.keyBytes))
@@ -63,12 +63,12 @@ struct BigKeys {
 }
 
 extension RESPEdge {
-    /// Notes the keys of those commands of a unit that have one key, and one of these large replies.
+    /// Records the keys of the batch's single-key commands that produced these large replies.
     func noteBigKeys(in batch: Batch, _ replies: [BigKeys.Reply], database: Int, microseconds: UInt64) {
         let large = replies.filter { table.rows[Int(batch.rows[$0.index])].hasOneKey }
         guard !large.isEmpty else { return }
         let calls = batch.calls
-        guard calls.count == batch.rows.count else { return assertionFailure("a unit of this node can be decoded") }
+        guard calls.count == batch.rows.count else { return assertionFailure("a batch built by this node must decode") }
         metrics.bigReplies += UInt64(large.count)
         for (index, bytes, elements) in large {
             node.noteBigKey(
@@ -91,7 +91,7 @@ extension CommandContext {
     var bigKeysReport: String {
         let entries = shard.node.bigKeys.filter(maySee).sorted { $0.bytes > $1.bytes }
         guard !entries.isEmpty else {
-            return "No big key was read at this node. The limits are big-key-bytes and big-key-elements (CONFIG).\n"
+            return "No big key was read on this node. The limits are big-key-bytes and big-key-elements (CONFIG).\n"
         }
         let lines = entries.map { entry in
             let command = table.commands[entry.row]
@@ -100,14 +100,14 @@ extension CommandContext {
                  * \(RESPConnection.quoted(entry.key)) in database \(entry.database): \(command.name.uppercased()) \
                 returned \(entry.bytes) bytes\(elements) after \(entry.microseconds) microseconds, \
                 \((shard.wall - min(shard.wall, entry.time)) / 1000) s ago (large replies: \(entry.count)). \
-                Divide it into several keys, or \(CommandContext.advice(for: command.group)).
+                Split it into several keys, or \(CommandContext.advice(for: command.group)).
 
                 """
         }
-        return "Big keys that were read at this node:\n" + lines.joined()
+        return "Big keys that were read on this node:\n" + lines.joined()
     }
 
-    /// Names of keys often contain ids of sessions, so a user only sees those that it could read itself.
+    /// Key names often contain session ids, so a user only sees the keys that it may read.
     private func maySee(_ entry: BigKeys.Entry) -> Bool {
         if user.allowsEverything { return true }
         let (command, number) = table.ruled(entry.row, [])

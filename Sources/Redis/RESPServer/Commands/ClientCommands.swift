@@ -56,7 +56,7 @@ extension RESPConnection {
         "    Accepted.",
     ]
 
-    // MARK: What CLIENT LIST says
+    // MARK: LIST
 
     private var kind: String { isSubscriber ? "pubsub" : "normal" }
 
@@ -283,7 +283,7 @@ extension RESPConnection {
         }
         let wanted = UInt64(bitPattern: number)
         askShards { shard -> KeyTicket? in
-            // A client whose unit is still on its way to the owner counts as blocked too, because the unblock follows
+            // A client whose batch is still on its way to the owner counts as blocked too, because the unblock follows
             // it.
             shard.clients[wanted]?.pipeline.ticket
         } then: { found in

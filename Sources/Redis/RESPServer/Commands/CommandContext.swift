@@ -4,10 +4,10 @@ import Primitives
 import RESP
 import Rooms
 
-/// What a command about the node or the cluster (INFO, CONFIG, CLUSTER and the like) sees of its connection: it writes
-/// a reply, and may ask others first. The connection's pipeline, output and subscriptions are out of its reach.
+/// The view of a connection that node and cluster commands (INFO, CONFIG, CLUSTER and the like) get. They can write a
+/// reply and run queries, but cannot touch the connection's pipeline, output or subscriptions.
 ///
-/// A command that has asked somebody calls `completeCommand` when its reply is written.
+/// A command that has run a query calls `completeCommand` once its reply is written.
 struct CommandContext {
     private let connection: RESPConnection
 
@@ -50,9 +50,9 @@ struct CommandContext {
     /// Returns why the user may not make another call, or nil.
     func refusalOfUser(_ row: Int, _ arguments: [[UInt8]]) -> String? { connection.refusalOfUser(row, arguments) }
 
-    // MARK: Asking others
+    // MARK: Queries
 
-    /// Encodes a unit of one command.
+    /// Encodes a batch of one command.
     func batch(_ arguments: [[UInt8]]) -> [UInt8] { connection.batch(arguments) }
 
     /// See `RESPConnection.ask`.

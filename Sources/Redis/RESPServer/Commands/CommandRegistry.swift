@@ -3,7 +3,7 @@ import Primitives
 
 /// All commands with their handlers. A command's index in the arrays is its row.
 final class CommandRegistry: Sendable {
-    /// What is needed to dispatch a command. It consists of numbers only, whereas `Command` has strings.
+    /// What is needed to dispatch a command. Unlike `Command`, it holds no strings and is cheap to copy.
     struct Row: Sendable {
         let arity: Int
         let flags: Command.Flags
@@ -13,7 +13,7 @@ final class CommandRegistry: Sendable {
         let hasOneKey: Bool
         /// Its work can grow with the data.
         let mayBeSlow: Bool
-        /// With so many arguments or more, it may set a deadline that is relative to the present.
+        /// With at least this many arguments, the command may set a relative expiry.
         private let deadlineArguments: UInt8?
 
         func setsDeadline(argumentCount count: Int) -> Bool { deadlineArguments.map { count >= $0 } ?? false }
@@ -44,7 +44,7 @@ final class CommandRegistry: Sendable {
         static let stream = Traits(rawValue: 1 << 9)
         /// Concerns shard channels.
         static let sharded = Traits(rawValue: 1 << 10)
-        /// Members that run an older program may not know the command or some of its arguments.
+        /// Nodes that run an older version may not know the command or some of its arguments.
         static let leveled = Traits(rawValue: 1 << 11)
         /// Names no keys, because it concerns all of them.
         static let everywhere = Traits(rawValue: 1 << 12)
@@ -59,16 +59,17 @@ final class CommandRegistry: Sendable {
     /// A command with subcommands is followed by those subcommands that key partitions execute.
     let commands: [Command]
     let rows: ContiguousArray<Row>
-    /// What the rules of access control lists can name.
+    /// The commands and categories that ACL rules can refer to.
     let catalog: CommandCatalog
     /// The number of each row in the catalog.
     private let numbers: [Int]
     private let names: [[UInt8]]
     /// Nil if a key partition executes the command.
     let handlers: [ServerCommand.Handler?]
-    /// The rows of subcommands that have their own, by the row of their command.
+    /// For each command's row, the rows of those subcommands that have one.
     private let subrows: [Int: Range<Int>]
-    /// A hash table with open addressing: the rows by lowercase name; -1: free. Its size is a power of two.
+    /// An open-addressing hash table from lowercase name to row, with -1 for an empty bucket. Its size is a power of
+    /// two.
     private let places: [Int32]
 
     static let all = CommandRegistry()
@@ -78,7 +79,7 @@ final class CommandRegistry: Sendable {
         let single = (ServerCommands.single + ServerCommands.containers).sorted { $0.command.name < $1.command.name }
         for own in single + [ServerCommands.sentinel] {
             if let shared = records.firstIndex(where: { $0.command.name == own.command.name }) {
-                precondition(records[shared].own == nil, "\(own.command.name) is there twice")
+                precondition(records[shared].own == nil, "\(own.command.name) is registered twice")
                 records[shared] = (records[shared].command.joined(with: own.command), own)
             } else {
                 records.append((own.command, own))
@@ -119,8 +120,7 @@ final class CommandRegistry: Sendable {
         numbers = commands.map { catalog.number(of: $0.name) ?? 0 }
     }
 
-    /// Returns what the rules of access control lists say of a call: the command or subcommand, and its number in the
-    /// catalog.
+    /// Returns the command or subcommand that ACL rules apply to, and its number in the catalog.
     func ruled(_ row: Int, _ subcommand: @autoclosure () -> [UInt8]) -> (command: Command, number: Int) {
         let command = commands[row]
         guard !command.subcommands.isEmpty, let found = command.subcommand(subcommand()),

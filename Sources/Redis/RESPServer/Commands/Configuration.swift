@@ -17,9 +17,9 @@ struct ConfigParameter: Sendable {
     /// The value to show if no setting provides one.
     var standard = ""
 
-    /// First the parameters that have an effect, then those that programs only ask for, each with a value that
-    /// describes this server. Many programs set such a parameter when they start (`save ""`, `appendonly yes`). That
-    /// succeeds if it already has this value.
+    /// First the parameters that have an effect, then the fixed ones, whose values describe this server. Many
+    /// applications set a fixed parameter at startup (`save ""`, `appendonly yes`). That succeeds if the value does not
+    /// change.
     static let all: [ConfigParameter] =
         [
             ConfigParameter(name: "acllog-max-len", kind: .integer(0...100_000)),
@@ -116,7 +116,7 @@ struct ConfigParameter: Sendable {
     private static let byName: [String: ConfigParameter] =
         Dictionary(uniqueKeysWithValues: all.map { ($0.name, $0) })
 
-    // MARK: What acts
+    // MARK: Reading and writing values
 
     func value(_ settings: RESPSettings, _ listener: RESPListenerSettings) -> String {
         read(settings, listener) ?? standard
@@ -181,7 +181,7 @@ struct ConfigParameter: Sendable {
         }
     }
 
-    /// Returns true if both texts mean the same value, such as `YES` and `yes`, or `64mb` and `67108864`.
+    /// Returns true if both strings mean the same value, such as `YES` and `yes`, or `64mb` and `67108864`.
     static func isSame(_ text: String, _ value: String) -> Bool {
         if text.lowercased() == value.lowercased() { return true }
         guard let number = Decimal.memory(Array(text.utf8)) else { return false }

@@ -2,7 +2,7 @@ import Keys
 import Primitives
 import RESP
 
-/// Commands about all keys, which ask several key partitions.
+/// Commands on the whole keyspace, which fan out to several key partitions.
 extension CommandContext {
     func runEverywhere(_ row: Int, _ arguments: [[UInt8]]) {
         let name = table.commands[row].name
@@ -23,7 +23,7 @@ extension CommandContext {
         if let error = replies.first(where: { $0.first == UInt8(ascii: "-") }) { return reply.raw(error) }
         switch name {
         case "script|exists":
-            // A client may send EVALSHA to any partition next.
+            // A script only counts as loaded if every partition has it, because EVALSHA may go to any of them.
             let rows = replies.map { ($0, ReplyScanner.elements($0) ?? []) }
             let count = rows.map(\.1.count).min() ?? 0
             reply.array(count)
@@ -32,7 +32,7 @@ extension CommandContext {
             }
         case "dbsize": reply.integer(replies.reduce(Int64(0)) { $0 &+ (ReplyScanner.integer($1) ?? 0) })
         case "keys":
-            // Millions of keys are passed on without a look at each.
+            // There may be millions of keys, so they are forwarded without being parsed.
             if replies.count == 1, reply.bytes.isEmpty { return reply.bytes = replies[0] }
             reply.bytes.reserveCapacity(replies.reduce(32) { $0 + $1.count })
             reply.array(replies.reduce(0) { $0 + $1.withUnsafeBytes { ReplyScanner.elementCount($0, at: 0) } })

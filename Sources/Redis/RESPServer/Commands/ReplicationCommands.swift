@@ -3,17 +3,18 @@ import Keys
 import Primitives
 import RESP
 
-/// What a node says about its part in replication. ROLE, HELLO and `INFO replication` agree with what the cluster and
-/// Sentinel faces say.
+/// How a node reports its replication role. ROLE, HELLO and `INFO replication` agree with the cluster and Sentinel
+/// listeners.
 ///
-/// On the standalone face, every node takes every command. Some clients look for a master before they write
+/// On the standalone listener, every node takes every command. Some clients look for a master before they write
 /// (StackExchange.Redis, GLIDE), and must find one at whichever node they connect to. Therefore every node is a master
 /// there, and never the replica of another one.
 ///
-/// Programs such as nchan connect to every replica that a master names, and fail if it calls itself a master, too. So
-/// a master only names addresses that say the same: those of replica faces, and only the master that these name.
+/// Clients such as nchan connect to every replica that a master lists, and fail if it also claims to be a master. So
+/// only the addresses of replica listeners are listed, and only by the node that those listeners report as their
+/// master.
 extension CommandContext {
-    /// The replicas that clients of this face can connect to, with their positions in the log if those are known.
+    /// The replicas that clients of this listener can connect to, with their positions in the log if those are known.
     private var replicasHere: [(node: RESPTopology.Node, port: Int, known: RESPReplication.Replica?)] {
         guard let topology = shard.node.topology else { return [] }
         let known = shard.node.replication.replicas
@@ -79,8 +80,8 @@ extension CommandContext {
             ]
         } else {
             let replicas = replicasHere
-            // Monitoring programs watch this number. On the standalone face it counts the copies on other nodes,
-            // whether or not they have an address that is a replica's.
+            // Monitoring tools watch this number. On the standalone listener it counts the replicas on other nodes,
+            // whether or not they have a replica listener.
             let count = listenerRole.kind == .cluster ? replicas.count : shard.node.topology?.otherCopies.count ?? 0
             rows = [("role", "master"), ("connected_slaves", String(count))]
             for (index, replica) in replicas.enumerated() {

@@ -1,8 +1,8 @@
 import Primitives
 import RESP
 
-/// SAVE, BGSAVE, BGREWRITEAOF and LASTSAVE. A save makes snapshots of this node's copies of the keys, after which the
-/// log before them is no longer needed. There is no difference between Redis's two kinds of files here.
+/// SAVE, BGSAVE, BGREWRITEAOF and LASTSAVE. A save snapshots this node's replicas of the key partitions, after which
+/// the earlier log is no longer needed. Unlike Redis, Vencejo does not distinguish RDB from AOF files.
 extension CommandContext {
     func save() { save(waitsForEnd: true) { $0.reply.ok() } }
 
@@ -27,7 +27,7 @@ extension CommandContext {
             switch outcome {
             case .done: answer(self)
             case .failed: self.fail("ERR the keys could not be saved: see the node's log")
-            case .nothingHere: self.fail("ERR this node has no copy of the keys to save: ask one that has")
+            case .nothingHere: self.fail("ERR this node has no replica of the keys to save: use a node that has one")
             }
             self.completeCommand()
         }

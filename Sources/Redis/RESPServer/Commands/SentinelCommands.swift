@@ -41,7 +41,7 @@ extension CommandContext {
             for index in others { write(fields: sentinelFields(topology.nodes[index])) }
         case "ckquorum": checkQuorum(topology)
         case "failover":
-            // It does the same as CLUSTER FAILOVER, and so needs the same right.
+            // It does the same as CLUSTER FAILOVER, and so needs the same permission.
             let same = ["cluster", "failover"].map { Array($0.utf8) }
             if let row = same[0].withUnsafeBytes({ table.find($0) }), let error = refusalOfUser(row, same) {
                 return fail(error)

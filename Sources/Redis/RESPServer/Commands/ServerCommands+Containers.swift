@@ -616,7 +616,7 @@ extension ServerCommands {
         ]
     }
 
-    /// Exists on the Sentinel face only.
+    /// Exists on the Sentinel listener only.
     static var sentinel: ServerCommand {
         ServerCommand(
             "sentinel",

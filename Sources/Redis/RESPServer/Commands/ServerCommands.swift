@@ -1,7 +1,7 @@
 import Keys
 import RESP
 
-/// A command that a connection's shard answers by itself.
+/// A command that the connection's own shard executes.
 struct ServerCommand: Sendable {
     typealias Handler = @Sendable (RESPConnection, [[UInt8]]) -> Void
 
@@ -365,7 +365,7 @@ enum ServerCommands {
         ]
     }
 
-    /// Why this server does not have a command of Redis.
+    /// Why a Redis command is not supported.
     struct Refusal: Sendable {
         let reason: String
         /// True if Redis would queue the command in a transaction.
@@ -376,14 +376,14 @@ enum ServerCommands {
             self.mayQueue = mayQueue
         }
 
-        fileprivate static let replica = Refusal("replicas are made by the cluster's own placement")
+        fileprivate static let replica = Refusal("the cluster places its replicas itself")
         fileprivate static let debugging = Refusal("not for clients")
     }
 
     /// By name. The reason is added to the error for an unknown command.
     static let refused: [String: Refusal] = [
         "debug": .debugging,
-        "failover": Refusal("use CLUSTER FAILOVER on the cluster face or SENTINEL FAILOVER on the Sentinel face"),
+        "failover": Refusal("use CLUSTER FAILOVER on the cluster port or SENTINEL FAILOVER on the Sentinel port"),
         "migrate": Refusal("keys do not move between instances one by one"),
         "pfdebug": .debugging, "pfselftest": .debugging,
         "psync": Refusal("the log is replicated by Raft, not by Redis's protocol", mayQueue: false),

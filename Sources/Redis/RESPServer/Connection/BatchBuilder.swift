@@ -3,7 +3,7 @@ import Primitives
 
 /// Commands of one connection that travel to a key partition together.
 struct Batch {
-    /// Added to the size of each unit, so that the number of small ones in flight is bounded as well.
+    /// Added to the size of each batch, so that the number of small ones in flight is bounded as well.
     static let overhead = 1024
 
     /// The rows of its commands in the `CommandRegistry`.
@@ -11,13 +11,13 @@ struct Batch {
     /// An encoded `KeyBatch`.
     let bytes: [UInt8]
     let partition: Int
-    /// 0 if the unit cannot block.
+    /// 0 if the batch cannot block.
     let ticket: UInt64
     /// True if none of its commands writes.
     let isReadOnly: Bool
     let started: Instant
 
-    /// The commands as the client has sent them. It decodes the unit, so it is for rare cases.
+    /// The commands as the client sent them. This decodes the batch, so keep it off hot paths.
     var calls: [[[UInt8]]] {
         let decoded = try? bytes.withUnsafeBytes { raw throws(DecodeError) in try KeyBatch(decoding: raw) }
         return (decoded?.items ?? []).flatMap { item in
@@ -29,38 +29,39 @@ struct Batch {
     }
 }
 
-/// Gathers commands into a unit. It uses the memory of an earlier unit again, so that a GET allocates nothing here.
+/// Collects commands into a batch. It reuses the buffers of an earlier batch, so that a GET allocates nothing here.
 struct BatchBuilder {
     private var writer: KeyBatchWriter?
-    /// The size of what `writer` has. If the getters here called the writer, the optimizer would copy the whole
-    /// pipeline for each of them.
+    /// The cached size of `writer`. If the getters here called the writer, the optimizer would copy the whole pipeline
+    /// for each of them.
     private var size = 0
     private var rows: [UInt16] = []
     private var memory: [UInt8] = []
     private var ticket: UInt64 = 0
-    /// The key partition of the current unit, or of the last one.
+    /// The key partition of the current batch, or of the last one.
     private(set) var partition = 0
     private(set) var isReadOnly = true
-    /// A script of the unit has brought the limits of channels, which hold for the later ones too.
+    /// A script in the batch already carries the channel limits, which apply to the later scripts too.
     private(set) var hasLimits = false
     /// The work of one of its commands can grow with the data.
     var mayBeSlow = false
 
     var isEmpty: Bool { writer == nil }
 
-    /// What the unit will take of the `FlightBudget`.
+    /// What the batch will be charged against the `FlightBudget`.
     var cost: Int { isEmpty ? 0 : size + Batch.overhead }
 
-    /// Returns true if a command with these arguments needs another unit. One that may block stays alone in its own.
+    /// Returns true if a command with these arguments needs a new batch. A command that may block has a batch to
+    /// itself.
     @inline(__always)
     func isFull(for arguments: [Range<Int>], _ budget: FlightBudget) -> Bool {
         ticket != 0 || rows.count >= budget.batchCommands
             || arguments.reduce(size) { $0 + $1.count } >= budget.batchBytes
     }
 
-    /// `room` is the expected size in bytes.
+    /// `capacity` is the expected size in bytes.
     mutating func begin(partition: Int, ticket: UInt64, isRESP3: Bool, room: Int) {
-        assert(isEmpty, "the last unit was taken")
+        assert(isEmpty, "the previous batch was taken")
         writer = KeyBatchWriter(isRESP3: isRESP3, ticket: ticket, memory: &memory, room: room)
         rows.removeAll(keepingCapacity: true)
         self.partition = partition
@@ -98,8 +99,8 @@ struct BatchBuilder {
         )
     }
 
-    /// Keeps the memory of an answered unit for the next one. That of a large unit is not kept, because the connection
-    /// may be idle from here on.
+    /// Keeps a completed batch's buffers for the next one. Large buffers are freed, because the connection may now go
+    /// idle.
     mutating func recycle(_ batch: Batch) {
         guard isEmpty else { return }
         rows = batch.rows
@@ -107,17 +108,18 @@ struct BatchBuilder {
     }
 }
 
-/// What a key partition is told together with a script: the user's rules, the limits of channels, a monitor's wish.
+/// What is sent to a key partition along with a script: the user's rules, the channel limits, and whether to report
+/// calls for MONITOR.
 struct ScriptRules {
     var arguments: [[UInt8]]
     var hasLimits: Bool
 }
 
-/// A command that still lies in the connection's input. It must not outlive the call that has parsed it.
+/// A command that still points into the connection's input buffer. It must not outlive the call that parsed it.
 struct ParsedCommand {
     /// Its row in the `CommandRegistry`.
     let row: Int
-    /// The input from the beginning of the command on.
+    /// The input, starting at the command.
     let input: UnsafeRawBufferPointer
     let ranges: [Range<Int>]
 

@@ -1,6 +1,6 @@
 import Primitives
 
-/// Who a client is, and what it has said about itself.
+/// A client's identity and per-connection settings.
 struct ClientFacts {
     /// What a client can turn on. RESET turns it off again.
     struct Switches: OptionSet {
@@ -9,9 +9,9 @@ struct ClientFacts {
         static let noEvict = Switches(rawValue: 1 << 0)
         static let noTouch = Switches(rawValue: 1 << 1)
         static let monitor = Switches(rawValue: 1 << 2)
-        /// READONLY, on the cluster face.
+        /// READONLY, on the cluster listener.
         static let readsReplicas = Switches(rawValue: 1 << 3)
-        /// A client that looks like a replica wants a file, and no changes after it. This one outlasts RESET.
+        /// `REPLCONF rdb-only`: the client wants an RDB file without the replication stream. It survives RESET.
         static let wantsFileOnly = Switches(rawValue: 1 << 4)
     }
 
@@ -59,14 +59,14 @@ struct ClientFacts {
         isAuthenticated = true
     }
 
-    /// Takes the changed rules of its user. A client that has not logged in needs not if the default user is open.
+    /// Adopts the user's new rules. If the default user no longer needs a password, its clients count as authenticated.
     mutating func follow(_ changed: RedisUser) {
         assert(changed.name == user.name, "it is the same user")
         user = changed
         if changed.name == RedisUser.defaultName, changed.isOpen { isAuthenticated = true }
     }
 
-    // MARK: What the client chooses
+    // MARK: Settings
 
     func has(_ wanted: Switches) -> Bool { switches.contains(wanted) }
 
@@ -102,7 +102,7 @@ struct ClientFacts {
     /// Anything else would break the lines of CLIENT LIST.
     private static func isWord(_ bytes: [UInt8]) -> Bool { bytes.allSatisfy { $0 >= 33 && $0 <= 126 } }
 
-    /// For RESET. The library is still the same.
+    /// For RESET, which keeps the library name and version.
     mutating func reset(defaultUser: RedisUser) {
         user = defaultUser
         isAuthenticated = defaultUser.isOpen

@@ -1,7 +1,7 @@
 import FanOut
 import Primitives
 
-/// What one connection has not written yet, and the judgement whether its client reads too slowly.
+/// One connection's pending output, and the detection of slow clients.
 struct ClientOutput {
     /// CLIENT REPLY.
     enum ReplyMode {
@@ -19,17 +19,17 @@ struct ClientOutput {
     private(set) var isHolding = false
     private var replyMode = ReplyMode.on
 
-    /// The stream's last report.
+    /// The writability that the stream last reported.
     private(set) var isWritable = true
     private var softLimitSince: Instant?
-    /// The size of unread messages that no command has asked for, besides those of subscribers.
+    /// The size of unread push messages other than Pub/Sub messages.
     private var pushedBytes = 0
     /// How many bytes the last sweeps found unread, and since when.
     private var unread = (bytes: 0, since: Instant.zero)
     private var isGivenUp = false
 
     mutating func append(_ more: [UInt8]) {
-        // To copy a reply of many megabytes would hold up the shard's other connections.
+        // Copying a reply of many megabytes would stall the shard's other connections.
         if bytes.isEmpty, more.count > 64 << 10 { bytes = more } else { bytes.append(contentsOf: more) }
     }
 
@@ -37,7 +37,7 @@ struct ClientOutput {
         delivery.append(list, to: &bytes)
     }
 
-    /// Called when the stream has got `bytes`.
+    /// Called once `bytes` has been handed to the stream.
     mutating func wasWritten() {
         bytes.removeAll(keepingCapacity: bytes.capacity <= 4096)
         if isWritable { pushedBytes = 0 }
@@ -45,7 +45,7 @@ struct ClientOutput {
 
     mutating func discard() { (bytes, held) = ([], []) }
 
-    // MARK: Replies that the client does not want
+    // MARK: CLIENT REPLY
 
     var wantsReply: Bool { replyMode == .on || replyMode == .skipNext }
     /// True if the reply to this one command is left out.
@@ -64,7 +64,7 @@ struct ClientOutput {
         }
     }
 
-    // MARK: Messages behind a reply
+    // MARK: Holding messages back
 
     mutating func beginHolding() { isHolding = true }
 
@@ -91,7 +91,7 @@ struct ClientOutput {
         pushedBytes = 0
     }
 
-    /// Counts a message that no command has asked for.
+    /// Counts an unsolicited push message.
     mutating func countPush(_ size: Int) { pushedBytes += size }
 
     /// Called about once a second with the number of bytes that the kernel has not taken.
@@ -99,8 +99,8 @@ struct ClientOutput {
         if count != unread.bytes { unread = (count, now) }
     }
 
-    /// Replies only count towards the hard limit once the client has stopped reading, because it gets no more of them.
-    /// Other messages keep coming, so they always count.
+    /// Replies only count towards the hard limit once the client has stopped reading, because backpressure already
+    /// bounds them. Push messages keep coming, so they always count.
     ///
     /// - Parameters:
     ///   - waiting: the bytes in the stream, and those that are about to be written.
@@ -119,7 +119,7 @@ struct ClientOutput {
         return now - since >= .seconds(limit.seconds)
     }
 
-    /// Notes that the client reads too slowly. Returns true the first time, so that it is counted once.
+    /// Records that the client reads too slowly. Returns true the first time, so that it is counted once.
     mutating func giveUp() -> Bool {
         defer { isGivenUp = true }
         return !isGivenUp

@@ -9,21 +9,21 @@ struct CommandInHand {
     var arguments: [[UInt8]] = []
 }
 
-/// The commands of one connection between its input and their replies: what is gathered, what is in flight, and what
-/// is waited for. It is told of commands and answers, and returns what the connection has to do.
+/// Tracks one connection's commands from input to reply: what is being batched, what is in flight, and what is being
+/// waited for. The connection reports commands and results, and the pipeline returns what to do next.
 ///
-/// Every command gets one reply, in order. Only one kind of work is in flight at a time. Units of writes to one key
-/// partition may follow each other, and so may publishes, as long as there is room. Nothing may follow other work, such
-/// as a read-only unit or a SUBSCRIBE that is not acknowledged yet. A command of another kind is held back until
-/// everything before it is answered, and the input behind it waits too.
+/// Every command gets one reply, in order. Only one kind of work is in flight at a time. Write batches to one key
+/// partition are pipelined, and so are publishes, as far as the budget allows. Nothing may follow other work, such as a
+/// read-only batch or an unacknowledged SUBSCRIBE. A command of another kind is held back, with all later input, until
+/// everything before it is answered.
 struct CommandPipeline {
-    /// The kind of work in flight. It has no payloads, because every command looks at it several times.
+    /// The kind of work in flight. It has no associated values, because every command checks it several times.
     private enum Stage {
         case idle
-        /// Units that go through the key partition's log, or one that waits for room. Others may follow them.
+        /// Batches that go through the key partition's log, or one that waits for capacity. Others may follow them.
         case logged
         case publishes
-        /// A read-only unit beside the log.
+        /// A read-only batch that bypasses the log.
         case read
         /// A command that may block was sent to its owner.
         case blocking
@@ -38,7 +38,7 @@ struct CommandPipeline {
     private struct Blocker {
         let ticket: KeyTicket
         let row: Int
-        /// The reply may arrive before the news that the command has blocked.
+        /// The reply may arrive before the notification that the command has blocked.
         var isServed = false
         /// Nil if the outcome is unknown.
         var reply: [UInt8]?
@@ -51,28 +51,28 @@ struct CommandPipeline {
 
     private var builder = BatchBuilder()
     private var batches = Flight<Batch, Result<KeyOutcome, RequestError>>()
-    /// The number of units in flight that write.
+    /// The number of batches in flight that write.
     private var writes = 0
     private var blocker: Blocker?
     private var publishes = Flight<CommandInHand, Result<Int, RequestError>>()
 
-    /// Long commands of which parts are at a key partition.
+    /// Long commands that have parts staged at a key partition.
     private var parts: [KeyTicket] = []
     /// The cost of the part in flight.
     private var partCost = 0
 
-    /// True if the connection is in its shard's queue for room because of a unit.
+    /// True if the connection is queued on its shard, waiting for capacity for a batch.
     private var isQueuedForRoom = false
     /// True if a command is held back, so that the connection does not read.
     private(set) var isHoldingBack = false
-    /// True if that command needs everything before it to be answered, and not only more room.
+    /// True if that command needs everything before it to be answered, and not only more capacity.
     private var needsAllAnswers = false
 
-    // MARK: What goes on
+    // MARK: State
 
     /// Nothing is in flight or waited for.
     var isIdle: Bool { stage == .idle }
-    /// True if there is a unit that was not sent yet.
+    /// True if there is a batch that was not sent yet.
     var isGathering: Bool { !builder.isEmpty }
     var isPublishing: Bool { stage == .publishes }
     /// A command waits for a key.
@@ -82,7 +82,7 @@ struct CommandPipeline {
     /// The command that may block or has blocked.
     var ticket: KeyTicket? { blocker?.ticket }
 
-    /// True if a reply will come in a bounded time. A command that waits for a key or for replicas may take for ever.
+    /// True if a reply will come in a bounded time. A command that waits for a key or for replicas may take forever.
     var owesReply: Bool {
         switch stage {
         case .idle, .blocked, .closed: false
@@ -91,18 +91,18 @@ struct CommandPipeline {
         }
     }
 
-    // MARK: Taking commands
+    // MARK: Admitting commands
 
     /// False if no command at all may follow what is in flight.
     var takesCommands: Bool { takesKeys || stage == .publishes }
     private var takesKeys: Bool { stage == .idle || stage == .logged }
 
-    // If one of the following functions returns false, the command has to be held back. `resume` knows for how long.
+    // When an `admit` method returns false, the command must be held back until `resume` returns true.
 
-    /// Returns true if a command may run that nothing may precede in flight. The gathered unit must be sent first.
+    /// Returns true if a command that must run alone can start. Send the current batch first.
     mutating func admitAlone() -> Bool {
         needsAllAnswers = !isIdle
-        assert(needsAllAnswers || !isGathering, "the command would overtake a unit")
+        assert(needsAllAnswers || !isGathering, "the command would overtake a batch")
         return isIdle
     }
 
@@ -112,7 +112,7 @@ struct CommandPipeline {
         return takesKeys
     }
 
-    /// Returns true if another unit may begin, after an attempt to send the full one.
+    /// Returns true if another batch may begin, after an attempt to send the full one.
     mutating func admitBatch() -> Bool {
         needsAllAnswers = !takesKeys
         return takesKeys && !isGathering
@@ -121,20 +121,20 @@ struct CommandPipeline {
     /// Returns true if a publish may follow those in flight.
     ///
     /// - Parameter holdsMessages: the publisher is also a subscriber, whose messages are held back until all its
-    ///   publishes are answered. The limit makes sure that this happens.
+    ///   publishes are answered. Capping the run of publishes ensures that they are eventually released.
     mutating func admitPublish(holdsMessages: Bool, _ budget: FlightBudget) -> Bool {
         needsAllAnswers = holdsMessages && publishes.taken >= budget.publishes
         return !needsAllAnswers && publishes.count < budget.publishes && hasRoom(for: publishes, budget)
     }
 
-    /// Notes that a command is held back. Returns true if the connection has to stop reading.
+    /// Records that a command is held back. Returns true if the connection has to stop reading.
     mutating func holdBack() -> Bool {
         defer { isHoldingBack = true }
         return !isHoldingBack
     }
 
-    /// Returns true if the command that is held back has to be offered again. If it waits for room, half of the limits
-    /// must be free, so that reading does not stop and resume with every answer.
+    /// Returns true if the command that is held back has to be offered again. If it waits for capacity, usage must drop
+    /// to half of the limits, so that reading does not stop and resume with every answer.
     mutating func resume(_ budget: FlightBudget) -> Bool {
         guard isHoldingBack else { return false }
         let isDue =
@@ -149,18 +149,18 @@ struct CommandPipeline {
         return isDue
     }
 
-    /// A connection with nothing in flight may always continue. A unit of writes may still have to wait for room.
+    /// A connection with nothing in flight may always continue. A batch of writes may still have to wait for capacity.
     @inline(__always)
     private func hasRoom<Request, Answer>(for flight: Flight<Request, Answer>, _ budget: FlightBudget) -> Bool {
         let bound = isHoldingBack ? budget.connectionBytes / 2 : budget.connectionBytes
         return flight.isEmpty || flight.bytes < bound && !budget.isSpent
     }
 
-    // MARK: Gathering a unit
+    // MARK: Building a batch
 
-    /// The key partition of the gathered unit and of those in flight.
+    /// The key partition of the gathered batch and of those in flight.
     var partition: Int { builder.partition }
-    /// True if a script of the gathered unit has brought the limits of channels.
+    /// True if a script in the current batch already carries the channel limits.
     var batchHasLimits: Bool { builder.hasLimits }
 
     /// Inlined, because the optimizer copies the whole pipeline for a call.
@@ -172,16 +172,16 @@ struct CommandPipeline {
     /// The work of the command that was just gathered can grow with the data.
     mutating func noteMayBeSlow() { builder.mayBeSlow = true }
 
-    /// True if the gathered unit may be slow, and sending it early costs the pipeline no round trip.
+    /// True if the gathered batch may be slow, and sending it early costs the pipeline no round trip.
     @inline(__always)
     func shouldEndBatch(_ budget: FlightBudget) -> Bool {
         builder.mayBeSlow && isGathering && (!builder.isReadOnly || writes > 0) && batches.count < budget.batches / 2
     }
 
-    /// `ticket` is 0 unless the unit is for a command that may block. `room` is the expected size in bytes.
+    /// `ticket` is 0 unless the batch is for a command that may block. `room` is the expected size in bytes.
     mutating func beginBatch(partition: Int, ticket: UInt64, isRESP3: Bool, room: Int) {
         // Commands on two partitions only take effect in order if the first is answered before the second is sent.
-        assert(isIdle || stage == .logged && partition == self.partition && ticket == 0, "the unit was admitted")
+        assert(isIdle || stage == .logged && partition == self.partition && ticket == 0, "the batch was admitted")
         builder.begin(partition: partition, ticket: ticket, isRESP3: isRESP3, room: room)
     }
 
@@ -190,26 +190,26 @@ struct CommandPipeline {
         builder.add(command, database: database, writes: writes, rules: rules)
     }
 
-    /// Called with a unit that was answered.
+    /// Called with a batch that was answered.
     mutating func recycle(_ batch: Batch) { builder.recycle(batch) }
 
-    // MARK: Sending a unit
+    // MARK: Sending a batch
 
-    /// What to do with the gathered unit.
+    /// What to do with the gathered batch.
     enum Departure {
-        /// It stays. An answer or the shard's queue leads here again.
+        /// Keep it. The next answer or the shard's queue triggers another attempt.
         case stay
-        /// It stays, and the connection has to join the shard's queue for room.
+        /// Keep it, and join the shard's queue for capacity.
         case queueForRoom
-        /// Call `launch` and send it. With `mayBeAnsweredAtOnce`, the shard may execute it itself instead.
+        /// Call `launch` and send it. With `mayRunInline`, the shard may execute it directly instead.
         case send(Batch, mayBeAnsweredAtOnce: Bool)
     }
 
     @inline(__always)
     mutating func depart(_ budget: FlightBudget, at now: Instant) -> Departure {
         guard isGathering, mayFollowBatchesInFlight(budget) else { return .stay }
-        // If all connections together have too much in flight, the unit waits, and with it everything behind it.
-        // Otherwise the stream to the owner could be full, and refuse a command in the middle of a pipeline.
+        // Backpressure: if the shard's connections have too much in flight, the batch and all later input wait.
+        // Otherwise the stream to the owner could fill up and refuse a command in the middle of a pipeline.
         guard batches.isEmpty && builder.isReadOnly || budget.allows(builder.cost) else {
             guard batches.isEmpty else { return .stay }
             stage = .logged
@@ -220,19 +220,19 @@ struct CommandPipeline {
         return .send(batch, mayBeAnsweredAtOnce: batches.isEmpty && batch.ticket == 0)
     }
 
-    /// A read-only unit usually bypasses the log. Then it must be alone in flight, because a later write could overtake
-    /// it. Behind an unanswered write, it goes through the log, where it sees that write. Behind reads in the log, it
-    /// waits until they are answered. Otherwise a client that writes once and then only reads would never leave the
-    /// log.
+    /// A read-only batch usually bypasses the log. It must then be alone in flight, because a later write could
+    /// overtake it. After an unanswered write, it goes through the log so that it sees that write. If only logged reads
+    /// are in flight, it waits for them. Otherwise a client that writes once and then only reads would keep using the
+    /// log forever.
     private func mayFollowBatchesInFlight(_ budget: FlightBudget) -> Bool {
         if batches.isEmpty { return true }
         if builder.isReadOnly, writes == 0 { return false }
         return batches.count < budget.batches && hasRoom(for: batches, budget)
     }
 
-    /// Puts a unit in flight. Returns the number of its request, and whether it bypasses the log.
+    /// Puts a batch in flight. Returns the number of its request, and whether it bypasses the log.
     mutating func launch(_ batch: Batch, _ budget: inout FlightBudget) -> (request: UInt64, bypassesLog: Bool) {
-        assert(takesKeys, "the unit was admitted")
+        assert(takesKeys, "the batch was admitted")
         let bypassesLog = batch.isReadOnly && batches.isEmpty
         let cost = batch.bytes.count + Batch.overhead
         lastRequest += 1
@@ -251,42 +251,42 @@ struct CommandPipeline {
         return (lastRequest, bypassesLog)
     }
 
-    /// Notes that the unit which was just launched has the keys of a transaction with these commands.
+    /// Records that the batch just launched holds the key commands of this transaction.
     mutating func awaitTransaction(_ queue: [Transaction.Queued]) {
         assert(batches.count == 1 && blocker == nil, "a transaction is alone in flight")
         stage = .alone
         awaited = .transaction(queue)
     }
 
-    /// What the connection needs of the budget while it is in the shard's queue for room.
+    /// The number of bytes that the connection is waiting for in the shard's queue.
     var neededRoom: Int {
         if case .room = awaited { return CommandPipeline.partBytes + Batch.overhead }
         return builder.cost
     }
 
-    /// Called when the connection leaves the shard's queue for room.
+    /// Called when the connection leaves the shard's queue for capacity.
     mutating func roomCame() {
         isQueuedForRoom = false
         if stage == .logged, batches.isEmpty { stage = .idle }
     }
 
-    // MARK: Answers to units
+    // MARK: Batch results
 
-    /// What to do for the oldest unit in flight.
+    /// What to do for the oldest batch in flight.
     enum BatchOutcome {
         /// Write its replies.
         case reply(Batch, [UInt8])
         /// Answer each of its commands with an error. Without a reason, the replies to reads were lost in a failover.
         case refuse(Batch, RequestError?)
-        /// Go on with the transaction whose keys these replies are for.
+        /// Continue the transaction with these replies to its key commands.
         case transaction([Transaction.Queued], Batch, [UInt8])
         /// Write these replies. The command waits for a key, unless `takeServed` has its reply already.
         case block([UInt8])
-        /// Close the connection, because a write may or may not have been made. No answer is better than a wrong one.
+        /// Close the connection, because a write is in doubt. Sending no reply is safer than sending a wrong one.
         case close
     }
 
-    /// The question to key partitions that a command waits for.
+    /// The query to key partitions that a command is waiting for.
     var query: KeyQuery? {
         guard stage == .alone else { return nil }
         return switch awaited {
@@ -295,12 +295,12 @@ struct CommandPipeline {
         }
     }
 
-    /// Stores the answer to a unit. Returns false if there is no such unit in flight.
+    /// Stores the answer to a batch. Returns false if there is no such batch in flight.
     mutating func answerBatch(_ request: UInt64, _ result: Result<KeyOutcome, RequestError>) -> Bool {
         batches.answer(request, result)
     }
 
-    /// Takes the oldest unit out of flight if it has been answered.
+    /// Removes the oldest batch in flight if it has been answered.
     @inline(__always)
     mutating func nextOutcome(_ budget: inout FlightBudget) -> BatchOutcome? {
         guard let (batch, result, cost) = batches.next() else { return nil }
@@ -315,12 +315,13 @@ struct CommandPipeline {
             land()
             return .reply(batch, replies)
         case .success(.waits(let replies)):
-            assert(stage == .blocking, "only a unit with a ticket blocks")
+            assert(stage == .blocking, "only a batch with a ticket blocks")
             guard stage == .blocking else { return .close }
             stage = .blocked
             return .block(replies)
         case .success(.unknown):
-            // These are reads that went through the log because they were behind a write.
+            // Reads that went through the log because they followed a write have changed nothing, so they can be
+            // refused.
             guard batch.isReadOnly, stage != .alone else { return .close }
             land()
             return .refuse(batch, nil)
@@ -332,7 +333,7 @@ struct CommandPipeline {
         }
     }
 
-    /// Called when a unit has its outcome.
+    /// Called when a batch has its outcome.
     private mutating func land() {
         guard batches.isEmpty else { return }
         if stage == .alone { awaited = nil }
@@ -354,7 +355,7 @@ struct CommandPipeline {
         blocker?.reply = reply
     }
 
-    /// Ends the wait for a key if the reply is there.
+    /// Ends the wait for a key if the reply has arrived.
     mutating func takeServed() -> Served? {
         guard stage == .blocked, let blocker, blocker.isServed else { return nil }
         guard let reply = blocker.reply else { return .close }
@@ -363,11 +364,11 @@ struct CommandPipeline {
         return .reply(reply, row: blocker.row, ticket: blocker.ticket.number)
     }
 
-    // MARK: Units and client-side caching
+    // MARK: Batches and client-side caching
 
-    /// The request that the newest unit has or will have. Nil if all units are answered.
+    /// The request number that the newest batch has or will get. Nil if all batches are answered.
     var newestBatch: UInt64? { isGathering ? lastRequest + 1 : batches.isEmpty ? nil : lastRequest }
-    /// All units up to this request are answered.
+    /// All batches up to this request are answered.
     var answeredBatches: UInt64 { newestBatch == nil ? .max : lastRequest - UInt64(batches.count) }
 
     func batch(inFlight request: UInt64) -> Batch? { batches.request(request) }
@@ -401,7 +402,7 @@ struct CommandPipeline {
         publishes.answer(request, result)
     }
 
-    /// Takes the oldest publish out of flight if it has been answered.
+    /// Removes the oldest publish in flight if it has been answered.
     mutating func nextPublish(_ budget: inout FlightBudget) -> (CommandInHand, Result<Int, RequestError>)? {
         guard let (command, answer, cost) = publishes.next() else { return nil }
         budget.refund(cost)
@@ -417,7 +418,7 @@ struct CommandPipeline {
         return lastRequest + 1
     }
 
-    /// The current command waits, or waits for something else. A closed connection keeps no wait: nothing would end it,
+    /// Sets or replaces what the current command waits for. A closed connection ignores it: nothing would end the wait,
     /// and its closure would keep the connection alive.
     mutating func wait(for wait: Wait) {
         guard stage != .closed else { return }
@@ -435,10 +436,10 @@ struct CommandPipeline {
 
     // MARK: Parts of long commands
 
-    /// Larger parts would hold up the commands of others.
+    /// Larger parts would delay other clients' commands.
     static let partBytes = 1 << 20
 
-    /// Notes that parts will lie at a key partition under this ticket, until they run or are dropped.
+    /// Records that parts will be staged at a key partition under this ticket, until they run or are dropped.
     mutating func beginParts(_ ticket: KeyTicket) { parts.append(ticket) }
 
     /// Returns the tickets of all parts, and forgets them.
@@ -447,7 +448,7 @@ struct CommandPipeline {
         return parts
     }
 
-    /// Puts a part in flight. Returns false if there is no room for it.
+    /// Puts a part in flight. Returns false if there is no capacity for it.
     mutating func launchPart(bytes: Int, _ budget: inout FlightBudget) -> Bool {
         assert(partCost == 0, "parts go one at a time")
         guard budget.allows(bytes + Batch.overhead) else { return false }
@@ -463,7 +464,7 @@ struct CommandPipeline {
 
     // MARK: End
 
-    /// Gives back what is in flight, and forgets everything. Later answers are ignored.
+    /// Refunds the budget for everything in flight, and clears all state. Later answers are ignored.
     mutating func close(_ budget: inout FlightBudget) {
         budget.refund(batches.bytes + publishes.bytes + partCost)
         self = CommandPipeline()

@@ -4,14 +4,14 @@ import DequeModule
 /// the order of the requests.
 struct Flight<Request, Answer> {
     private var requests: Deque<(request: Request, bytes: Int)> = []
-    /// One for each request, nil until it arrives. Kept apart, because a look at an answer would copy the request, too,
-    /// which costs a single SET a tenth of its time.
+    /// One per request, nil until it arrives. Stored separately, because checking an answer would otherwise copy the
+    /// request too, which costs a tenth of the time of a single SET.
     private var answers: Deque<Answer?> = []
     /// The number of the oldest request. The others follow without a gap.
     private var first: UInt64 = 0
     /// The total size of the requests.
     private(set) var bytes = 0
-    /// The number of requests since none was in flight.
+    /// The number of requests added since the flight was last empty.
     private(set) var taken = 0
 
     var isEmpty: Bool { requests.isEmpty }

@@ -1,13 +1,13 @@
-/// How much the connections of one shard may have in flight, and how much they have.
+/// The limits on what one shard's connections may have in flight, and the current usage.
 struct FlightBudget {
-    /// The most commands and bytes of one unit.
+    /// The maximum number of commands and bytes of one batch.
     let batchCommands: Int
     let batchBytes: Int
-    /// The most units, publishes and bytes that one connection has in flight.
+    /// The maximum number of batches, publishes and bytes that one connection has in flight.
     let batches: Int
     let publishes: Int
     let connectionBytes: Int
-    /// The most bytes of all connections together.
+    /// The maximum number of bytes of all connections together.
     private let shardBytes: Int
     private(set) var bytes = 0
 
@@ -23,7 +23,7 @@ struct FlightBudget {
 
     var isSpent: Bool { bytes >= shardBytes }
 
-    /// Returns true if a unit of this cost may be sent, from any connection. It always may if nothing is in flight.
+    /// Returns true if a batch of this cost may be sent, from any connection. It always may if nothing is in flight.
     func allows(_ cost: Int) -> Bool { bytes == 0 || bytes + cost <= shardBytes }
 
     mutating func spend(_ cost: Int) { bytes += cost }

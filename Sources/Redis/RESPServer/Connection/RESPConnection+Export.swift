@@ -3,9 +3,9 @@ import Keys
 import Primitives
 import RESP
 
-/// The file that `redis-cli --rdb` fetches. It introduces itself as a replica that wants no changes.
+/// Serves an RDB file to `redis-cli --rdb`, which connects as a replica that does not want the replication stream.
 ///
-/// Keys are read while others write. Each is as it was at one moment, but not all at the same.
+/// Writes continue during the export. Each key is consistent in itself, but the file is not a point-in-time snapshot.
 extension RESPConnection {
     private static let options = ["listening-port", "ip-address", "version", "capa", "ack", "rdb-filter-only"]
 
@@ -25,14 +25,14 @@ extension RESPConnection {
     func sync() {
         guard client.has(.wantsFileOnly) else {
             return fail(
-                "ERR no changes are sent to Redis's replicas, only files to redis-cli --rdb of Redis 7.0 or newer"
+                "ERR Redis replicas are not supported; SYNC only serves redis-cli --rdb 7.0 or newer"
             )
         }
         guard shard.broker.featureLevel >= KeyExport.level else {
-            return fail("TRYAGAIN a file can be sent when all nodes run a version that knows how")
+            return fail("TRYAGAIN RDB export is unavailable until all nodes are upgraded")
         }
         let partitions = listenerRole.partitions
-        // Whoever reads the file knows its end by this mark.
+        // The client recognizes the end of the file by this delimiter.
         var generator = SystemRandomNumberGenerator()
         let mark = (0..<40).map { _ in UInt8.random(in: UInt8(ascii: "a")...UInt8(ascii: "z"), using: &generator) }
         emit(Array("$EOF:".utf8) + mark + Array("\r\n".utf8))
@@ -41,14 +41,15 @@ extension RESPConnection {
         ask(Array(partitions.prefix(1)), functions, isReadOnly: true, isLenient: true) { replies in
             var export = KeyExport(partitions: partitions)
             let functions = replies.first.map { ReplyScanner.bulk($0[...]) } ?? []
-            // The end of the connection tells the client that the file is not complete.
+            // Closing the connection tells the client that the file is incomplete.
             guard let functions else { return self.close() }
             self.emit(export.begin(functions: functions))
             self.waitToExport(export, mark)
         }
     }
 
-    /// Goes on in a later turn, in which other connections are served too, and when the client has taken what was sent.
+    /// Continues in a later turn, so that other connections are served too, and only once the client has read what was
+    /// sent.
     private func waitToExport(_ export: KeyExport, _ mark: [UInt8]) {
         pipeline.wait(for: .export(export, mark: mark))
         exportLater()

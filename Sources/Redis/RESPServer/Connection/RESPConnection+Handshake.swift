@@ -65,7 +65,7 @@ extension RESPConnection {
         shard.delivery.setForm(session.slot, version)
     }
 
-    // MARK: Who the client is
+    // MARK: Authentication
 
     private static let wrongPassword = "WRONGPASS invalid username-password pair or user is disabled."
 
@@ -142,10 +142,10 @@ extension RESPConnection {
         reply.array(0)
     }
 
-    /// The version that HELLO names. redis-py caches only if it is at least this one.
+    /// The version that HELLO reports. redis-py requires at least this one for client-side caching.
     private static let greetedVersion = "7.4.0"
 
-    // MARK: Small things
+    // MARK: Miscellaneous
 
     func time() {
         let now = shard.loop.wall
@@ -177,7 +177,7 @@ extension RESPConnection {
         }
         guard timeout >= 0 else { return fail("ERR timeout is negative") }
         let deadline = timeout == 0 ? Instant.distantFuture : shard.now + .milliseconds(UInt64(timeout))
-        // Nothing waits in a transaction.
+        // Inside a transaction, WAIT does not block.
         shard.waitingForReplicas.append(self)
         askForReplicas(ReplicaWait(count: mixedTransaction == nil ? count : 0, deadline: deadline))
     }

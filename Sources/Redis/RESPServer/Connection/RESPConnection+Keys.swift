@@ -7,7 +7,7 @@ import RESP
 extension RESPConnection {
     // MARK: Sending
 
-    /// Adds a command to the current unit. Returns false if the command must wait for earlier ones.
+    /// Adds a command to the current batch. Returns false if the command must wait for earlier ones.
     func addToBatch(_ command: ParsedCommand) -> Bool {
         guard pipeline.admitKeys() else { return false }
         let row = table.rows[command.row]
@@ -24,7 +24,7 @@ extension RESPConnection {
             case .refused(let text): return refuse(command.row, text)
             }
         }
-        // No command that may block is that long.
+        // Commands that may block are never this long.
         if command.input.count > RESPConnection.longCommand, isLong(command.ranges.reduce(0) { $0 + $1.count }) {
             guard settle() else { return false }
             runLong(command.row, command.arguments, home)
@@ -36,13 +36,14 @@ extension RESPConnection {
             sendBatch()
             guard pipeline.admitBatch() else { return false }
         }
-        // All commands of a unit have the same time, so a time to live would run out during a slow one before it.
+        // All commands in a batch share one timestamp, so a TTL could run out while an earlier slow command is still
+        // running.
         if pipeline.shouldEndBatch(shard.budget), row.setsDeadline(argumentCount: command.ranges.count) {
             sendBatch()
             guard pipeline.admitBatch() else { return false }
         }
         if !pipeline.isGathering {
-            // Reserves memory for all of the remaining input, because most of it goes into this unit.
+            // Reserves memory for all of the remaining input, because most of it goes into this batch.
             let ticket = mayBlock ? shard.broker.nextTicket() : 0
             pipeline.beginBatch(partition: home, ticket: ticket, isRESP3: version >= 3, room: command.input.count)
         }
@@ -74,7 +75,7 @@ extension RESPConnection {
         return false
     }
 
-    /// Sends the current unit to its key partition, unless it must wait.
+    /// Sends the current batch to its key partition, unless it must wait.
     func sendBatch() {
         guard pipeline.isGathering else { return }
         switch pipeline.depart(shard.budget, at: shard.now) {
@@ -93,7 +94,7 @@ extension RESPConnection {
         proceed()
     }
 
-    /// Answers a unit at once if this shard owns the keys and nothing has to be asked of other nodes.
+    /// Executes a batch synchronously if this shard owns the keys and no other node is involved.
     private func answerAtOnce(_ batch: Batch) -> Bool {
         let outcome =
             batch.isReadOnly
@@ -101,7 +102,7 @@ extension RESPConnection {
             : shard.broker.write(keyPartition: batch.partition, batch: batch.bytes)
         guard case .replied(let replies)? = outcome else {
             if outcome == nil || batch.isReadOnly { return false }
-            // The log has an entry that this program cannot apply.
+            // The log has an entry that this version cannot apply.
             closeUnknown()
             return true
         }
@@ -165,10 +166,10 @@ extension RESPConnection {
         pipeline.recycle(batch)
     }
 
-    /// Answers every command of a unit that was not executed with the same error.
+    /// Answers every command of a batch that was not executed with the same error.
     private func refuse(_ batch: Batch, because error: RequestError?) {
         if batch.ticket != 0 { shard.endTicket(batch.ticket) }
-        let lost = "TRYAGAIN the replies were too long to be kept for a new owner, nothing was changed"
+        let lost = "TRYAGAIN the replies were too large to survive a failover, nothing was changed"
         let text = error.map { keysText(of: $0) } ?? lost
         var writer = RESPWriter(version: version)
         for row in batch.rows {
@@ -180,16 +181,16 @@ extension RESPConnection {
     }
 
     /// Redis's error code for a disk that accepts no more data.
-    static let noRoom = "MISCONF the disks of all nodes that keep this are full, nothing was done"
+    static let noRoom = "MISCONF the disks of all replicas are full, nothing was done"
 
     /// Returns the error for a command that was certainly not executed.
     private func keysText(of error: RequestError) -> String {
         if error == .tooLong {
-            return "ERR too long: a command or transaction may have \(KeyBatch.byteLimit) bytes; nothing was done"
+            return "ERR too long: a command or transaction is limited to \(KeyBatch.byteLimit) bytes; nothing was done"
         }
         if error == .noRoom { return RESPConnection.noRoom }
-        if error == .noMemory { return "OOM command not allowed: the memory of a node that keeps these keys is full" }
-        // Clients try again after these errors.
+        if error == .noMemory { return "OOM command not allowed: a node that stores these keys is out of memory" }
+        // Clients retry after these errors.
         let why =
             switch error {
             case .busy: "too much is in flight"
@@ -200,7 +201,7 @@ extension RESPConnection {
             ? "CLUSTERDOWN The cluster is down: \(why), nothing was done" : "LOADING \(why), nothing was done"
     }
 
-    /// Counts a unit's commands, and notes big keys and slow commands.
+    /// Counts a batch's commands, and notes big keys and slow commands.
     private func account(_ batch: Batch, _ replies: [UInt8]) {
         let total = (shard.now - batch.started).nanoseconds / 1000
         let each = batch.rows.count == 1 ? total : total / UInt64(batch.rows.count)
@@ -243,10 +244,10 @@ extension RESPConnection {
         proceed()
     }
 
-    // MARK: Questions
+    // MARK: Queries
 
-    /// Asks key partitions, and passes their replies to `done`. The current command waits until then. An error ends the
-    /// command. With `isLenient`, a partition that fails has an empty reply instead.
+    /// Queries key partitions and passes their replies to `done`, suspending the current command until then. An error
+    /// fails the command. With `isLenient`, a failed partition yields an empty reply instead.
     func ask(
         _ partitions: [Int],
         _ batch: [UInt8],
@@ -305,15 +306,15 @@ extension RESPConnection {
         }
     }
 
-    /// The current command has closed blocked clients, and waits until the key partitions have ended their waits.
-    /// Otherwise a push that follows it, at whichever node, could be popped for one of them.
+    /// Waits until the key partitions have cancelled the waits of blocked clients that the current command has
+    /// disconnected. Otherwise an element pushed afterwards, on any node, could be popped for one of them and be lost.
     func awaitEnd(of tickets: [KeyTicket], then done: @escaping () -> Void) {
         guard !tickets.isEmpty, isOpen else { return done() }
         let batch = KeyBatch(kind: .cancel, tickets: tickets.prefix(KeyBatch.itemsMax).map(\.number))
         ask(Set(tickets.map(\.partition)).sorted(), batch.encoded(), isReadOnly: false, isLenient: true) { _ in done() }
     }
 
-    /// Encodes a unit of one command.
+    /// Encodes a batch of one command.
     func batch(_ arguments: [[UInt8]]) -> [UInt8] {
         var batch = KeyBatch(kind: .commands)
         batch.isRESP3 = version >= 3

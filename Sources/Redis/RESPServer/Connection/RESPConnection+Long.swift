@@ -3,13 +3,12 @@ import Keys
 import Primitives
 import RESP
 
-/// Commands that are too long for one entry of the log, for example a SET of 20 MiB. Their arguments go to the key
-/// partition in parts. Clients notice nothing of it, except that nothing of the same connection is in flight beside
-/// such a command.
+/// Commands that are too long for one log entry, such as a SET of 20 MiB. Their arguments go to the key partition in
+/// parts. This is transparent to clients, except that such a command is not pipelined with others.
 extension RESPConnection {
     /// Commands with more bytes than this go in parts, unless some members of the cluster are too old for that.
     static let longCommand = 4 << 20
-    /// The same in a transaction, whose other commands have to go together.
+    /// The threshold inside a transaction. It is lower, because all the other commands must fit into one batch.
     private static let longInTransaction = 1 << 20
 
     func isLong(_ bytes: Int, inTransaction: Bool = false) -> Bool {
@@ -30,8 +29,8 @@ extension RESPConnection {
         }
     }
 
-    /// Tells a client with CLIENT TRACKING not to keep what a long command has read: changes may have come before the
-    /// reply.
+    /// Invalidates what a long command has read for a tracking client, because the invalidation for a later change may
+    /// have overtaken the reply.
     private func forgetReads(_ row: Int, _ arguments: [[UInt8]]) {
         guard tracking.isOn, table.rows[row].flags.contains(.readonly) else { return }
         let keys = table.commands[row].keyPositions(arguments) ?? []
@@ -58,7 +57,7 @@ extension RESPConnection {
         batch.ticket = ticket.number
         let words = [Array(".part".utf8), Decimal.bytes(of: Int64(rest.startIndex)), Array(part)]
         batch.items = [.command(database: client.database, arguments: words)]
-        // A part that was not taken has changed nothing, so it does not matter why.
+        // A failed part has changed no keys, so the reason does not matter.
         ask([ticket.partition], batch.encoded(), isReadOnly: false, isLenient: true) { replies in
             self.pipeline.landPart(&self.shard.budget)
             guard replies[0].starts(with: "$16\r\n".utf8) else {
@@ -75,7 +74,7 @@ extension RESPConnection {
 
     private static let partRefused = "LOADING no quorum for these keys, nothing was done"
 
-    /// Removes what waits at key partitions and will not run.
+    /// Discards the parts that are staged at key partitions and will not run.
     func dropParts() {
         let parts = pipeline.takeParts()
         guard !parts.isEmpty else { return }

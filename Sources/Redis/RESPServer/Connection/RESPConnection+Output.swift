@@ -5,7 +5,7 @@ import RESP
 
 /// Replies and messages on their way to the client.
 extension RESPConnection {
-    /// Queues bytes for the end of the turn, behind everything that is already queued.
+    /// Queues bytes for the end of the turn, after everything that is already queued.
     func emit(_ bytes: [UInt8]) {
         guard isOpen, !bytes.isEmpty else { return }
         // Messages that are already listed for this connection in this turn come first.
@@ -27,13 +27,13 @@ extension RESPConnection {
         reply.bytes.removeAll(keepingCapacity: reply.bytes.count <= 4096)
     }
 
-    /// Writes a message that no command has asked for, even if the client wants no replies.
+    /// Writes an unsolicited push message, even if replies are turned off.
     func push(_ message: [UInt8]) {
         output.countPush(message.count)
         if output.isHolding { hold(message) } else { emit(message) }
     }
 
-    // MARK: Messages behind a reply
+    // MARK: Holding messages back
 
     /// Holds messages back while a reply is incomplete.
     func holdMessages() {
@@ -88,8 +88,8 @@ extension RESPConnection {
 
     private var unreadBytes: Int { output.isWritable ? 0 : stream.queuedBytes }
 
-    /// Replies may be of any length, as in Redis. But a client that leaves this much unread has to read before its next
-    /// command runs.
+    /// Replies may be of any length, as in Redis. Instead of closing a client that leaves this much unread, we apply
+    /// backpressure and delay its next command.
     var isBackedUp: Bool {
         let limit = shard.settings.normalOutput.hard
         return limit > 0 && UInt64(output.bytes.count + unreadBytes) > limit

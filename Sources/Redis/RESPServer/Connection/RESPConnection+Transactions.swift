@@ -46,7 +46,7 @@ extension RESPConnection {
     private func refusalInTransaction(_ row: Int, _ arguments: [[UInt8]], size: Int) -> String? {
         if table.rows[row].flags.contains(.noMulti) { return "ERR Command not allowed inside a transaction" }
         guard transaction.hasRoom(for: size, settings) else {
-            return "ERR transaction too large: its bounds are \(settings.transactionCommands) commands and "
+            return "ERR transaction too large: the limits are \(settings.transactionCommands) commands and "
                 + "\(settings.transactionBytes) bytes"
         }
         guard table.rows[row].traits.contains(.keys), case .refused(let text) = place(row, arguments) else {
@@ -55,7 +55,7 @@ extension RESPConnection {
         return text
     }
 
-    /// Sends a long command of a transaction to the key partition at once, where it waits for EXEC.
+    /// Sends a long command of a transaction to the key partition immediately, where it waits for EXEC.
     private func enqueueLong(_ row: Int, _ arguments: [[UInt8]]) {
         var home = 0
         let place = place(row, arguments)
@@ -143,7 +143,7 @@ extension RESPConnection {
         guard transaction.isOpen else { return fail("ERR EXEC without MULTI") }
         let refusal = refusalOfUser(transaction)
         let transaction = transaction.take()
-        // There are none if the transaction was sent. The key partition then takes care of them.
+        // No parts are left if the transaction was sent, because the key partition then owns them.
         defer { dropParts() }
         let watched = transaction.watches
         if transaction.isRefused {
@@ -178,9 +178,9 @@ extension RESPConnection {
 
     /// The user's rules may have changed since the commands were queued.
     private func refusalOfUser(_ transaction: Transaction) -> String? {
-        // The rules for a long script went with it.
+        // A long script was staged together with the rules at that time.
         if transaction.queue.contains(where: { $0.run != nil && $0.user !== client.user }) {
-            return "ERR the rules of the user have changed since MULTI: try again"
+            return "ERR the user's permissions have changed since MULTI: try again"
         }
         guard !client.user.allowsEverything, !transaction.isRefused else { return nil }
         return transaction.queue.lazy.compactMap { queued in
@@ -221,7 +221,7 @@ extension RESPConnection {
             )
         )
         pipeline.awaitTransaction(queue)
-        // Nothing that has changed since can have arrived within this turn.
+        // It is safe to track the reads after sending, because no change can be reported within this turn.
         if tracking.isOn { for queued in queue where queued.isKeys { rememberReads(queued.row, queued.arguments) } }
     }
 

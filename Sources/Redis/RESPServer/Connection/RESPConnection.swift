@@ -4,10 +4,10 @@ import Keys
 import Primitives
 import RESP
 
-/// One client of the shim, from accept to close. Confined to its shard's loop.
+/// One Redis client, from accept to close. Confined to its shard's loop.
 ///
 /// Its parts keep the state and make the decisions, and know neither each other nor the broker. The connection parses
-/// commands, tells its parts of them, and carries out what they return.
+/// commands, feeds them to its parts, and carries out what they return.
 final class RESPConnection: ByteStreamHandler {
     private enum Phase {
         case open
@@ -42,7 +42,7 @@ final class RESPConnection: ByteStreamHandler {
     /// The number of command handlers on the stack. If a handler gets its answer while it runs, `run` finishes the
     /// command.
     private var handlersRunning = 0
-    /// True if a drain has told the client to go. No more commands are taken, except those of an open transaction.
+    /// True once a drain has selected this client. No more commands are accepted, except those of an open transaction.
     private var isLeaving = false
 
     init(
@@ -103,7 +103,7 @@ final class RESPConnection: ByteStreamHandler {
         /// The command was taken. It had this many bytes.
         case taken(Int)
         case incomplete
-        /// The command is offered again when earlier ones are answered, or when there is room for it.
+        /// The command is offered again when earlier ones are answered, or when there is capacity for it.
         case heldBack
     }
 
@@ -133,8 +133,8 @@ final class RESPConnection: ByteStreamHandler {
         }
     }
 
-    /// Returns true if everything before the command in the parser is answered. The current unit is sent first, and may
-    /// be answered at once.
+    /// Returns true if everything before the command in the parser is answered. The current batch is sent first, and
+    /// may be answered immediately.
     func settle() -> Bool {
         sendBatch()
         return pipeline.admitAlone()
@@ -184,11 +184,12 @@ final class RESPConnection: ByteStreamHandler {
         }
         if !client.isAuthenticated, !table.rows[called].flags.contains(.noAuth) {
             guard settle() else { return false }
-            note(.credentials, "it has sent \(table.commands[called].name.uppercased()) before AUTH")
+            note(.credentials, "sent \(table.commands[called].name.uppercased()) before AUTH")
             return refuse(called, "NOAUTH Authentication required.")
         }
         if !client.user.allowsEverything, !mayCall(called, command.arguments) {
-            // The commands before it get their replies first. It may be offered again, and is noted once.
+            // Earlier commands get their replies first. The command may be offered repeatedly until then, so the
+            // refusal is only recorded afterwards.
             guard settle() else { return false }
             if let error = refusalOfUser(called, command.arguments) { return refuse(called, error) }
         }
@@ -214,7 +215,7 @@ final class RESPConnection: ByteStreamHandler {
         return true
     }
 
-    /// If the command is one of Redis's that this server does not have, the error gives the reason.
+    /// For a Redis command that is deliberately unsupported, the error gives the reason.
     private func unknownCommand(_ input: UnsafeRawBufferPointer, _ ranges: [Range<Int>]) -> String {
         let name = String(decoding: input[ranges[0]].prefix(128), as: UTF8.self)
         if let refusal = ServerCommands.refused[name.lowercased()] {
@@ -352,11 +353,11 @@ final class RESPConnection: ByteStreamHandler {
 
     func beginLeaving() {
         isLeaving = true
-        // A blocked client could wait for ever. Its wait ends with the error that Redis sends when an instance changes
+        // A blocked client could wait forever. Its wait ends with the error that Redis sends when an instance changes
         // its role. The owner decides whether a push or this error came first, so nothing that was popped is lost.
         guard let ticket = pipeline.ticket else { return }
         shard.broker.unblock(
-            // The answer belongs to no request.
+            // Request 0 does not exist, so the answer is ignored.
             token(0),
             ticket: ticket.number,
             keyPartition: ticket.partition,
@@ -380,8 +381,8 @@ final class RESPConnection: ByteStreamHandler {
     // MARK: End
 
     /// True if a client that has closed its sending side still waits for replies. As in Redis, it gets the replies to
-    /// all its commands. The exception is a command that waits for a key or for replicas, because that may take for
-    /// ever.
+    /// all its commands. The exception is a command that waits for a key or for replicas, because that may take
+    /// forever.
     var owesAnswer: Bool { isOpen && (pipeline.owesReply || hasUnsentOutput || pipeline.isHoldingBack && !isLeaving) }
 
     func finishIfEnded() {
@@ -398,7 +399,7 @@ final class RESPConnection: ByteStreamHandler {
         stream.finish(linger: .seconds(1))
     }
 
-    /// Closes the connection at once.
+    /// Closes the connection immediately.
     func close() {
         guard phase != .closed else { return }
         let wasOpen = isOpen
@@ -407,7 +408,7 @@ final class RESPConnection: ByteStreamHandler {
         stream.close()
     }
 
-    /// Closes the connection because the outcome of a write is unknown. No answer is better than a wrong one.
+    /// Closes the connection because a write is in doubt. Sending no reply is safer than sending a wrong one.
     func closeUnknown() {
         shard.metrics.unknownOutcomes += 1
         close()
@@ -425,7 +426,7 @@ final class RESPConnection: ByteStreamHandler {
         shard.finishInput()
     }
 
-    /// Removes the connection from the broker and from the shard's tables.
+    /// Removes the connection from the broker and the shard.
     private func leave() {
         // Nothing may be popped for a client that is gone.
         if let ticket = pipeline.ticket {

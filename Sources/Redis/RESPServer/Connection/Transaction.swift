@@ -1,6 +1,6 @@
 import Keys
 
-/// A key of WATCH, with its version at that time.
+/// A watched key, with its version at the time of WATCH.
 struct WatchedKey {
     var partition: Int
     var slot: UInt32
@@ -14,10 +14,9 @@ struct Transaction {
         var arguments: [[UInt8]]
         /// True if a key partition executes it, false if the shard does.
         var isKeys: Bool
-        /// Runs the command if its arguments have gone to the key partition already. `arguments` is then without those
-        /// that are long.
+        /// The command that runs the staged parts of a long command. `arguments` then omits the long arguments.
         var run: [[UInt8]]?
-        /// Whose rules are in `run`.
+        /// The user whose rules were staged with `run`.
         var user: RedisUser?
         var place: ListenerRole.Place?
     }
@@ -45,7 +44,7 @@ struct Transaction {
         isOpen = true
     }
 
-    /// Notes that a command was refused. Outside of a transaction, that has no consequences.
+    /// Records that a command was refused. Outside of a transaction, that has no consequences.
     mutating func refuse() { if isOpen { hasRefusal = true } }
 
     func hasRoom(for size: Int, _ settings: RESPSettings) -> Bool {
@@ -88,7 +87,7 @@ final class MixedTransaction {
     private var keyReplies: ArraySlice<[UInt8]>
     private let exec: CommandInHand
     private var isAdvancing = false
-    /// Where the reply to the current command begins in that of EXEC.
+    /// The offset of the current command's reply within the reply to EXEC.
     private(set) var mark = 0
 
     /// `keyReplies` are the replies to the commands on keys, in order.
@@ -105,7 +104,7 @@ final class MixedTransaction {
         return command.isKeys ? .reply(keyReplies.removeFirst()) : .run(command)
     }
 
-    /// Calls `takeSteps`, unless that is on the stack already. A command that has its reply at once leads here again,
+    /// Calls `takeSteps` unless it is already running. A command that completes synchronously re-enters this method,
     /// and 100,000 of them would overflow the stack.
     func advance(_ takeSteps: () -> Void) {
         guard !isAdvancing else { return }

@@ -3,9 +3,9 @@ import Keys
 import Primitives
 import Rooms
 
-/// What a command that runs alone waits for, with what is known about the answer.
+/// What a command that runs alone is waiting for, with the state needed to resume it.
 enum Wait {
-    /// The keys of a transaction with these commands.
+    /// The replies to the key commands of this transaction.
     case transaction([Transaction.Queued])
     /// The answers of key partitions.
     case query(KeyQuery)
@@ -16,15 +16,15 @@ enum Wait {
     case shards
     /// The cluster's answer to a change of users.
     case users
-    /// Room for the next part of a long command.
+    /// Capacity for the next part of a long command.
     case room(send: () -> Void)
-    /// The next tick, for the next step of long work.
+    /// The next tick, to continue a long-running operation.
     case tick(step: () -> Void)
     /// The end of CLIENT PAUSE.
     case pause
-    /// A file that is being sent, until its next part is asked for.
+    /// The chance to send the next part of an RDB file.
     case export(KeyExport, mark: [UInt8])
-    /// WAIT. Between two questions to the owners, there is no query.
+    /// WAIT. The query is nil between two polls of the owners.
     case replicas(ReplicaWait, KeyQuery?)
 }
 
@@ -35,20 +35,20 @@ struct ReplicaWait {
     var have: Int64 = 0
 }
 
-/// Names a command that may block, or the parts of a long one, at the owner of its keys.
+/// Identifies a command that may block, or the parts of a long one, at the owner of its keys.
 struct KeyTicket: Equatable {
     let number: UInt64
     let partition: Int
 }
 
-/// A question to one or several key partitions. Its requests have consecutive numbers.
+/// A query to one or several key partitions. Its requests have consecutive numbers.
 final class KeyQuery {
     enum Progress: Equatable {
         case incomplete
         case complete
         /// The only partition that was asked has certainly done nothing.
         case refused(RequestError)
-        /// It is not known what was done.
+        /// The outcome is in doubt.
         case unknown
     }
 
@@ -80,7 +80,7 @@ final class KeyQuery {
         return missing == 0 ? .complete : .incomplete
     }
 
-    /// Passes the replies to whoever has asked.
+    /// Passes the replies to the completion handler.
     func finish() {
         assert(missing == 0, "all partitions have answered")
         done(replies)

@@ -47,7 +47,7 @@ extension CommandContext {
         for name in names { reply.bulk(name) }
     }
 
-    /// Counts the subscribers in the cluster on the standalone face, and those of this node on the others. There,
+    /// Counts the subscribers in the cluster on the standalone listener, and those of this node on the others. There,
     /// Socket.IO's adapter adds up the counts of all masters.
     private func counts(_ kind: RESPNode.ChannelKind, _ names: [[UInt8]], _ isPerNode: Bool) {
         if isPerNode || names.isEmpty {

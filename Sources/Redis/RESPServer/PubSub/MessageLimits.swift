@@ -2,7 +2,7 @@ import Keys
 import Primitives
 import Rooms
 
-/// The largest payloads that rooms take from Redis clients, in bytes.
+/// The largest payloads that rooms accept from Redis clients, in bytes.
 package struct MessageLimits: Sendable {
     /// Unless a namespace says otherwise, this much is accepted. Socket.IO adapters and Celery publish large messages.
     package static let leastDefault = 4 << 20
@@ -11,7 +11,7 @@ package struct MessageLimits: Sendable {
     private let rows: [(prefix: [UInt8], bytes: Int)]
     private let index: PrefixIndex
     private let other: Int
-    /// Payloads up to this size need no search.
+    /// Payloads up to this size need no lookup.
     private let smallest: Int
 
     /// - Parameters:
@@ -35,15 +35,15 @@ package struct MessageLimits: Sendable {
         index.longestMatch(of: room).map { rows[$0].bytes } ?? other
     }
 
-    /// Returns the same limits by the names of channels, which is all that scripts know. Nil if there are none.
+    /// Returns the same limits keyed by channel name, because scripts do not know about rooms. Nil if there are none.
     func ofChannels(_ names: ChannelNames) -> ChannelLimits? {
         guard smallest < .max else { return nil }
-        // They go into the log with every script, so namespaces with the limit of the next shorter one are left out.
+        // They are logged with every script, so a namespace is omitted if the enclosing one has the same limit.
         let special = rows.filter { !$0.prefix.isEmpty && $0.bytes != limit(of: $0.prefix.dropLast()) }
         let start = names.prefix.isEmpty ? [] : names.start
         var found = special.map { ChannelLimits.Row(start + $0.prefix, isPrefix: true, bytes: $0.bytes) }
         if !names.prefix.isEmpty, !special.isEmpty {
-            // The room for broadcasts is the channel `prefix`, and not the one with its name.
+            // The broadcast room maps to the channel `prefix`, not to the channel with its own name.
             let exceptions = [names.prefix, start + names.broadcastRoom.bytes].map {
                 ChannelLimits.Row($0, isPrefix: false, bytes: limit(of: names.room(of: $0).bytes))
             }

@@ -1,6 +1,6 @@
 import Locks
 
-/// The different patterns of all shards of a node, including subscriptions that are not acknowledged yet.
+/// The distinct patterns across all shards of a node, including subscriptions that are not acknowledged yet.
 final class PatternUsage: Sendable {
     private let subscribers = RankedLock(.registry, [[UInt8]: Int]())
 

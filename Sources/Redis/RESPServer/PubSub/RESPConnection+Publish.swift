@@ -5,9 +5,9 @@ import Primitives
 import RESP
 import Rooms
 
-/// PUBLISH, SPUBLISH, and questions about channels.
+/// PUBLISH, SPUBLISH, and channel queries.
 extension RESPConnection {
-    /// In a transaction, PUBLISH and SPUBLISH run one at a time, because their replies have fixed places.
+    /// In a transaction, PUBLISH and SPUBLISH run one at a time, because their replies have fixed positions.
     func publishInTransaction(_ arguments: [[UInt8]], _ kind: RESPNode.ChannelKind) {
         let answer = arguments[1].withUnsafeBytes { name in
             arguments[2].withUnsafeBytes { payload in offer(kind, name, payload) }
@@ -83,7 +83,7 @@ extension RESPConnection {
     func published(_ request: UInt64, _ result: Result<Int, RequestError>) {
         guard pipeline.answerPublish(request, result) else { return }
         while let (command, answer) = pipeline.nextPublish(&shard.budget) {
-            // Delivery is at most once: a publish that may have been made is not repeated.
+            // Delivery is at most once. An error would make the client retry a publish that is in doubt.
             if case .failure(let error) = answer, !error.isDefinite { return closeUnknown() }
             write(answer)
             if mixedTransaction != nil {
@@ -120,8 +120,8 @@ extension RESPConnection {
         switch error {
         case .tooManySubscriptions: "ERR too many subscriptions"
         case .busy: "LOADING too much is in flight, nothing was done"
-        case .noQuorum: "LOADING the channel has no owner that a quorum follows, nothing was done"
-        case .keyed: "ERR the channel is a keyed room, which takes no PUBLISH"
+        case .noQuorum: "LOADING no quorum for this channel, nothing was done"
+        case .keyed: "ERR the channel is a keyed room, which does not accept PUBLISH"
         case .noRoom: RESPConnection.noRoom
         case .messageTooLarge(let limit): ChannelLimits.refusal(limit: limit)
         case .refused(.limitReached):
@@ -130,7 +130,7 @@ extension RESPConnection {
         }
     }
 
-    // MARK: Questions
+    // MARK: Queries
 
     /// Asks the cluster about channels. The current command waits, and is completed after `write`.
     func askChannels(_ query: ChannelQuery, _ write: @escaping (ChannelReply) -> Void) {

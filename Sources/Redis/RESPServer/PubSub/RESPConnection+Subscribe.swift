@@ -4,7 +4,7 @@ import Primitives
 import RESP
 import Rooms
 
-/// SUBSCRIBE, UNSUBSCRIBE and their relatives for shard channels and patterns.
+/// SUBSCRIBE, UNSUBSCRIBE and their variants for shard channels and patterns.
 extension RESPConnection {
     // MARK: Subscribing
 
@@ -21,7 +21,7 @@ extension RESPConnection {
         acknowledge(acknowledgements)
     }
 
-    /// The events of the Sentinel face come from the shard itself.
+    /// The events of the Sentinel listener come from the shard itself.
     private var hasBroker: Bool { listenerRole.kind != .sentinel }
 
     private func patternsError(_ names: [[UInt8]]) -> String? {
@@ -87,7 +87,7 @@ extension RESPConnection {
         shard.calledBroker()
     }
 
-    /// Returns an error if there are too many different patterns.
+    /// Returns an error if there are too many distinct patterns.
     private func subscribe(toPattern name: [UInt8], request: UInt64) -> String? {
         guard shard.node.patterns.add(name, limit: settings.patternsPerNode) else {
             return "ERR too many different patterns on this node: raise resp.max_patterns_per_node"
@@ -118,7 +118,7 @@ extension RESPConnection {
         guard case .acknowledgements(let acknowledgements) = pipeline.awaited, acknowledgements.kind != .pattern,
             acknowledgements.answer(request, error: error)
         else { return }
-        // If the subscription took effect after all, nobody would know of it.
+        // The subscription may have taken effect despite the error, and would then leak.
         if error != nil { _ = shard.broker.unsubscribe(session, room: room) }
         acknowledge(acknowledgements)
     }
@@ -155,8 +155,8 @@ extension RESPConnection {
         if hasBroker { shard.node.subscribed(kind, name) }
     }
 
-    /// Subscribes again after the broker has ended a subscription. If the room's history has started anew, messages in
-    /// between are lost, as when a client reconnects to Redis.
+    /// Subscribes again after the broker has ended a subscription. If the room's history was reset, messages in between
+    /// are lost, as when a client reconnects to Redis.
     func resubscribe(_ room: RoomName) {
         let channel = shard.channel(room)
         guard subscriptions.contains(Subscriptions.Kind(channel.kind), channel.name) else { return }
@@ -180,7 +180,7 @@ extension RESPConnection {
         }
     }
 
-    /// Leaves as many channels at each tick as a subscription asks for at a time, and for the same reason.
+    /// Unsubscribes from at most `Acknowledgements.window` channels per tick, to keep the turns of the loop short.
     private func leave(
         _ kind: Subscriptions.Kind,
         _ names: ArraySlice<[UInt8]>,
@@ -212,7 +212,7 @@ extension RESPConnection {
         shard.calledBroker()
     }
 
-    /// Called when the connection ends. The hub takes a closed session out of its rooms, little by little.
+    /// Called when the connection closes. The hub removes the session from its rooms incrementally.
     func forgetSubscriptions() {
         forgetPatterns()
         guard isSubscriber else { return }
@@ -231,9 +231,9 @@ extension RESPConnection {
         }
     }
 
-    // MARK: The Sentinel face
+    // MARK: The Sentinel listener
 
-    /// Delivers an event of the Sentinel face, without the broker.
+    /// Delivers an event of the Sentinel listener, without the broker.
     func deliverLocally(channel: [UInt8], payload: [UInt8]) {
         if subscriptions.contains(.channel, channel) {
             let entry = RESPEdge.Channel(room: RoomName(channel), name: channel, kind: .channel)

@@ -36,7 +36,7 @@ struct PatternTable {
     }
 }
 
-/// Tells the rooms of shard channels from those of other channels.
+/// Distinguishes the rooms of shard channels from those of ordinary channels.
 package enum ChannelName {
     package static let shardPrefix = KeyPublication.shardPrefix
 
@@ -126,14 +126,14 @@ extension RESPEdge {
         spread(message, to: subscribers)
     }
 
-    /// Adds a message to the list of each of these sessions that belongs to the shim.
+    /// Adds a message to the list of each of these sessions that belongs to the RESP server.
     private func spread(_ message: PushMessage, to subscribers: [UInt32]) {
         let served = delivery.spread(to: subscribers) { PushFrame(bytes: message.bytes(isRESP3: $0 >= 3)) }
         metrics.deliveries &+= UInt64(served + delivery.congested.count)
         if !delivery.congested.isEmpty { hold(message) }
     }
 
-    /// Gives a message to the connections that hold messages back behind a reply.
+    /// Passes a message to the connections that are holding messages back until a reply is complete.
     private func hold(_ message: PushMessage) {
         var encoded: [UInt8: [UInt8]] = [:]
         for slot in delivery.congested {

@@ -13,10 +13,10 @@ struct Subscriptions {
         }
     }
 
-    /// By kind, each name with the number of its subscription, which gives them an order.
+    /// For each kind, the names with sequence numbers that record the order of subscription.
     private var numbers: [[[UInt8]: UInt64]] = Subscriptions.none
     private var lastNumber: UInt64 = 0
-    /// Of all kinds together. It is kept, because every command asks whether there are any.
+    /// The total over all kinds. It is cached, because every command checks it.
     private(set) var count = 0
 
     /// Shared by all connections that have never subscribed.
@@ -86,8 +86,8 @@ final class Acknowledgements {
         case failed(String)
     }
 
-    /// The most channels of a command that the broker works on at a time. With 30,000 at once, a turn of the loop would
-    /// take so long that other nodes suspect this one.
+    /// The maximum number of channels per command that the broker handles at a time. With 30,000 in one go, a turn of
+    /// the loop would take so long that other nodes would suspect this one of having failed.
     static let window = 512
 
     let kind: Subscriptions.Kind
@@ -112,7 +112,7 @@ final class Acknowledgements {
     func next() -> Step {
         guard written < names.count else { return .finish }
         if written == asked {
-            // Patterns travel together, however many they are.
+            // Patterns are requested together, however many there are.
             asked = kind == .pattern ? names.count : min(names.count, written + Acknowledgements.window)
             let open = (written..<asked).filter { states[$0] == .open }
             return .ask(open.map { Request(number: first + UInt64($0), name: names[$0]) })
@@ -123,7 +123,7 @@ final class Acknowledgements {
         return .acknowledge(names[written])
     }
 
-    /// Takes the broker's answer. Returns false if the request is not one of this command.
+    /// Records the broker's answer. Returns false if the request does not belong to this command.
     @discardableResult
     func answer(_ request: UInt64, error: String? = nil) -> Bool {
         guard request >= first, request - first < UInt64(names.count) else { return false }

@@ -3,7 +3,7 @@ import Keys
 import Primitives
 import RESP
 
-/// Client-side caching: CLIENT TRACKING and its relatives.
+/// Client-side caching: CLIENT TRACKING and related commands.
 ///
 /// The owners of the keys report all changes to the nodes whose clients cache keys, and each shard looks up who has
 /// read them (`TrackingTable`).
@@ -63,7 +63,7 @@ extension RESPConnection {
         askShards { shard in
             shard.clients[client].map { _ in Tracking.Redirection(client: client, shard: shard) }
         } then: { found in
-            // A client that has left meanwhile must not be entered anywhere.
+            // A client that has disconnected in the meantime must not be registered.
             guard self.isOpen else { return }
             done(found.compactMap { $0 }.first)
             self.completeCommand()
@@ -115,19 +115,19 @@ extension RESPConnection {
         if command.flags.contains(.blocking) { tracking.awaitKeys(keys) }
     }
 
-    /// A command that has waited for a key is answered. The client may have heard of a later change while it waited, so
-    /// it must not keep the reply.
+    /// Called when a blocked command is answered. The invalidation for a later change may have been sent while the
+    /// client was waiting, so it must not cache the reply.
     func forgetAwaitedReads() {
         let keys = tracking.takeAwaitedKeys()
         if !keys.isEmpty { invalidate(.keys(keys)) }
     }
 
-    /// CLIENT CACHING is about the next command, or about all commands of a transaction.
+    /// CLIENT CACHING applies to the next command, or to all commands of a transaction.
     func forgetChoice(_ row: Int) {
         if tracking.hasChosen, !transaction.isOpen, table.commands[row].name != "client" { tracking.forgetChoice() }
     }
 
-    /// Returns the keys that the commands of a unit in flight name.
+    /// Returns the keys that the commands of a batch in flight name.
     func keysNamed(by request: UInt64) -> Set<[UInt8]> {
         var named: Set<[UInt8]> = []
         for call in pipeline.batch(inFlight: request)?.calls ?? [] {
@@ -139,13 +139,13 @@ extension RESPConnection {
 
     // MARK: Invalidations
 
-    /// Tells the client what to drop, behind the replies to everything that was sent before.
+    /// Sends an invalidation after the replies to all earlier commands.
     func invalidate(_ invalidation: Invalidation) {
         guard let batch = pipeline.newestBatch else { return send(invalidation) }
         tracking.hold(invalidation, behind: batch)
     }
 
-    /// Called when a unit was answered.
+    /// Called when a batch was answered.
     func releaseInvalidations() {
         guard tracking.holdsInvalidations else { return }
         let answered = pipeline.answeredBatches
@@ -174,7 +174,7 @@ extension RESPConnection {
         }
     }
 
-    /// The client that gets the notices for this one is gone.
+    /// The redirection target has disconnected.
     private func redirectionFailed() {
         guard let gone = tracking.breakRedirection(), version >= 3 else { return }
         var writer = RESPWriter(version: 3)
@@ -184,8 +184,8 @@ extension RESPConnection {
         push(writer.bytes)
     }
 
-    /// Writes a notice that another client has redirected to this one. As in Redis, a RESP2 client gets it only if it
-    /// is a subscriber.
+    /// Writes an invalidation that another client has redirected to this one. As in Redis, a RESP2 client gets it only
+    /// if it is a subscriber.
     func deliverRedirected(_ invalidation: Invalidation) {
         guard version >= 3 || isSubscriber else { return }
         push(invalidation.encoded(isRESP3: version >= 3))

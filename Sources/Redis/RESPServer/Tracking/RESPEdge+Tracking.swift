@@ -1,7 +1,7 @@
 import Hubs
 import Keys
 
-/// Client-side caching: who of a shard has read what, and who hears of a change.
+/// Client-side caching: which of a shard's clients have read which keys, and who is notified of a change.
 extension RESPEdge {
     func beginTracking(_ client: UInt64, prefixes: [[UInt8]]?) {
         let isFirst = tracking.clientCount == 0
@@ -23,10 +23,10 @@ extension RESPEdge {
         trimTracking()
     }
 
-    /// Drops keys that the table has no room for. Clients drop them as if they had changed.
+    /// Evicts keys when the tracking table is full. Clients are notified as if the keys had changed.
     func trimTracking() {
         let limit = settings.trackedKeys
-        // A shard may use what the others leave, and gives it back when they claim their equal shares.
+        // A shard may borrow the others' unused capacity, and gives it back when they claim their equal shares.
         let allowed = max(1, limit / shardCount, limit - (trackedKeys.ofNode - trackedKeys.ofShard))
         send(tracking.trim(to: limit == 0 ? 0 : allowed))
         trackedKeys.set(to: tracking.size)
@@ -48,7 +48,7 @@ extension RESPEdge {
         for notice in notices { clients[notice.client]?.invalidate(.keys(notice.keys)) }
     }
 
-    /// Delivers a redirected notice. Returns false if there is no such client.
+    /// Delivers a redirected invalidation. Returns false if there is no such client.
     func deliver(_ invalidation: Invalidation, to client: UInt64) -> Bool {
         guard let connection = clients[client] else { return false }
         connection.deliverRedirected(invalidation)

@@ -7,11 +7,11 @@ struct Tracking {
     /// What the client has asked for.
     struct Options {
         var choice = Choice.all
-        /// Nil unless the client hears of all changes of keys with these prefixes (BCAST).
+        /// In BCAST mode, the prefixes whose changes the client is notified of. Otherwise nil.
         var prefixes: [[UInt8]]?
-        /// The client does not want to hear of its own changes.
+        /// The client is not notified of its own changes.
         var isNoLoop = false
-        /// The client that gets the notices; nil: this one.
+        /// The client that receives the invalidations, or nil for this one.
         var redirection: Redirection?
     }
 
@@ -29,12 +29,12 @@ struct Tracking {
         var shard: RESPEdge
     }
 
-    /// The number of prefixes of one client. Each new one is compared with all others.
+    /// The maximum number of prefixes per client. Each new one is compared with all the others.
     private static let prefixesMax = 1000
 
     /// Nil while tracking is off. The prefixes are sorted.
     private(set) var options: Options?
-    /// The client that notices were redirected to is gone.
+    /// The redirection target has disconnected.
     private(set) var isRedirectionBroken = false
     /// CLIENT CACHING was sent for the next command.
     private(set) var hasChosen = false
@@ -43,10 +43,10 @@ struct Tracking {
     private var held = HeldInvalidations()
 
     var isOn: Bool { options != nil }
-    /// The client that gets the notices: 0 for this one, or -1 without tracking.
+    /// The client that receives the invalidations: 0 for this one, or -1 without tracking.
     var redirectedClient: Int64 { options.map { Int64(bitPattern: $0.redirection?.client ?? 0) } ?? -1 }
 
-    /// The words of CLIENT TRACKINGINFO.
+    /// The flags for CLIENT TRACKINGINFO.
     var flags: [String] {
         guard let options else { return ["off"] }
         var flags = ["on"]
@@ -80,7 +80,7 @@ struct Tracking {
         return prefixError(wanted.prefixes ?? [])
     }
 
-    /// A client would get several notices of a change if its prefixes overlapped.
+    /// With overlapping prefixes, a client would be notified of one change several times.
     private func prefixError(_ prefixes: [[UInt8]]) -> String? {
         let known = options?.prefixes ?? []
         guard known.count + prefixes.count <= Tracking.prefixesMax else {
@@ -96,7 +96,7 @@ struct Tracking {
         return nil
     }
 
-    /// The client keeps the prefixes that it has.
+    /// New prefixes are added to the existing ones.
     mutating func turnOn(_ wanted: Options) {
         var wanted = wanted
         if let prefixes = wanted.prefixes {
@@ -110,7 +110,7 @@ struct Tracking {
 
     mutating func turnOff() { self = Tracking() }
 
-    /// Notes that the client that gets the notices is gone, and returns its id. Nil if there is no redirection.
+    /// Records that the redirection target has disconnected, and returns its id. Nil if there is no redirection.
     mutating func breakRedirection() -> UInt64? {
         guard let client = options?.redirection?.client else { return nil }
         isRedirectionBroken = true
@@ -150,7 +150,7 @@ struct Tracking {
         }
     }
 
-    /// Notes the keys of a read that may block.
+    /// Records the keys of a read that may block.
     mutating func awaitKeys(_ keys: [[UInt8]]) { awaited = keys }
 
     mutating func takeAwaitedKeys() -> [[UInt8]] {
@@ -162,10 +162,10 @@ struct Tracking {
 
     var holdsInvalidations: Bool { !held.isEmpty }
 
-    /// Keeps an invalidation until the unit with this request is answered.
+    /// Keeps an invalidation until the batch with this request is answered.
     mutating func hold(_ invalidation: Invalidation, behind batch: UInt64) { held.add(invalidation, behind: batch) }
 
-    /// Returns the oldest invalidation that may be written when all units up to this request are answered.
+    /// Returns the oldest invalidation that may be written when all batches up to this request are answered.
     mutating func nextInvalidation(answered batch: UInt64) -> Invalidation? { held.next(answered: batch) }
 }
 
@@ -174,7 +174,7 @@ enum Invalidation: Equatable, Sendable {
     case keys([[UInt8]])
     case everything
 
-    /// In RESP2, it is a message of a channel.
+    /// In RESP2, it is encoded as a Pub/Sub message.
     func encoded(isRESP3: Bool) -> [UInt8] {
         var writer = RESPWriter(version: isRESP3 ? 3 : 2)
         if isRESP3 {
@@ -197,31 +197,31 @@ enum Invalidation: Equatable, Sendable {
 
 /// Invalidations that have to follow replies which are not written yet.
 ///
-/// A reply may be older than a change that the client hears of. If the client heard of the change first, it would keep
-/// the old value for good. So whatever arrives while a unit is in flight is written behind that unit's replies.
+/// A reply in flight may predate a change. If the invalidation overtook that reply, the client would cache the stale
+/// value forever. So an invalidation that arrives while a batch is in flight is written after that batch's replies.
 struct HeldInvalidations {
     private var rows: Deque<(batch: UInt64, invalidation: Invalidation)> = []
     private var bytes = 0
 
-    /// If the names of the keys take more, the client has to drop everything instead.
+    /// If the held key names exceed this size, the client's whole cache is invalidated instead.
     static let byteLimit = 1 << 20
 
     var isEmpty: Bool { rows.isEmpty }
 
-    /// - Parameter unit: the number of the last unit that must be answered first.
+    /// - Parameter batch: the number of the last batch that must be answered first.
     mutating func add(_ invalidation: Invalidation, behind batch: UInt64) {
         if let last = rows.last, last.batch == batch, last.invalidation == .everything { return }
         if case .keys(let keys) = invalidation {
             bytes += keys.reduce(64) { $0 + $1.count + 32 }
             if bytes <= HeldInvalidations.byteLimit { return rows.append((batch, invalidation)) }
         }
-        // One row for each unit in flight may be left. They are few.
+        // This leaves at most one row per batch in flight, so the size stays bounded.
         rows.removeAll { $0.invalidation != .everything }
         rows.append((batch, .everything))
         bytes = 0
     }
 
-    /// Removes and returns the oldest invalidation if all units that it has to follow are answered.
+    /// Removes and returns the oldest invalidation if all batches that it has to follow are answered.
     mutating func next(answered batch: UInt64) -> Invalidation? {
         guard let first = rows.first, first.batch <= batch else { return nil }
         rows.removeFirst()

@@ -1,22 +1,22 @@
 import DequeModule
 
-/// Which clients of a shard may have copies of which keys (`CLIENT TRACKING`). It decides who hears of a change.
+/// Which of a shard's clients may have cached which keys (`CLIENT TRACKING`). It decides who is notified of a change.
 ///
-/// A client hears of a key that it has read once, when the key changes, and then again after it has read it again. Or
-/// it hears of every change of keys that begin with a prefix (BCAST). Names stand for the keys of all databases, as in
-/// Redis.
+/// By default, a client is notified once when a key that it has read changes, and not again until it rereads the key.
+/// In BCAST mode, it is notified of every change to keys with a given prefix. As in Redis, a name covers that key in
+/// all databases.
 struct TrackingTable {
-    /// A CLIENT ID, which no later client gets.
+    /// A CLIENT ID. These are never reused.
     typealias Client = UInt64
 
-    /// The client has to drop its copies of these keys.
+    /// The client must drop these keys from its cache.
     struct Notice: Equatable {
         var client: Client
         var keys: [[UInt8]]
     }
 
-    /// The client that has changed keys, if it does not want to hear of its own changes (NOLOOP). `keys` are those that
-    /// its commands name. It does hear of others, which were evicted to make room.
+    /// The client that made a change, if it uses NOLOOP. `keys` are those that its commands name. It is still notified
+    /// of other keys, which were evicted to free memory.
     struct Author {
         var client: Client
         var keys: Set<[UInt8]>
@@ -38,7 +38,7 @@ struct TrackingTable {
     private var prefixLengths: [Int: Int] = [:]
 
     private var readers: [[UInt8]: Readers] = [:]
-    /// The keys in the order in which they were added. Keys that were removed stay until they are half of the list.
+    /// The keys in insertion order. Removed keys are purged lazily, once they make up half of the list.
     private var arrivals: Deque<(number: UInt64, key: [UInt8])> = []
     private var lastArrival: UInt64 = 0
     private var keyBytes = 0
@@ -53,7 +53,7 @@ struct TrackingTable {
 
     // MARK: Clients
 
-    /// Adds a client, or prefixes of a client. Without prefixes, the client hears of the keys that it reads.
+    /// Adds a client, or prefixes of a client. Without prefixes, the client tracks the keys that it reads.
     mutating func begin(_ client: Client, prefixes: [[UInt8]]? = nil) {
         guard let prefixes else { return interests[client] = .reads }
         var known: Set<[UInt8]> = []
@@ -65,8 +65,8 @@ struct TrackingTable {
         interests[client] = .prefixes(known)
     }
 
-    /// What the client has read stays in the table until it changes or there is no room, so that this takes no longer
-    /// for a client that has read much.
+    /// The client's keys stay in the table until they change or are evicted, so that the cost of this call does not
+    /// depend on how much the client has read.
     mutating func end(_ client: Client) {
         if case .prefixes(let prefixes) = interests.removeValue(forKey: client) {
             for prefix in prefixes { remove(client, from: prefix) }
@@ -88,7 +88,7 @@ struct TrackingTable {
 
     // MARK: Keys
 
-    /// Notes that the client is about to read the key.
+    /// Records that the client is about to read the key.
     mutating func remember(_ key: [UInt8], for client: Client) {
         assert(hearsOfReads(client), "only such clients' reads are remembered")
         if readers[key] == nil {
@@ -112,7 +112,7 @@ struct TrackingTable {
         return notices
     }
 
-    /// Returns who has to drop which keys, because these have changed.
+    /// Returns the invalidations for a change to these keys.
     mutating func change(_ keys: [[UInt8]], by author: Author? = nil) -> [Notice] {
         var notices: [Notice] = []
         for key in keys where readers[key] != nil {
@@ -133,7 +133,7 @@ struct TrackingTable {
     }
 
     /// Removes the key and adds a notice for each client that has read it. If a client is spared, the key stays for it,
-    /// because it keeps its copy and has to hear of the next change.
+    /// because it keeps its cached value and must be notified of the next change.
     private mutating func takeReaders(of key: [UInt8], sparing spared: Client? = nil, _ notices: inout [Notice]) {
         guard let row = readers.removeValue(forKey: key) else { return }
         for client in row.clients.sorted() where client != spared && hearsOfReads(client) {

@@ -76,7 +76,7 @@ final class HistoryMonitor {
     private func adopt(_ history: ServerHistory) {
         if history.id.isEmpty {
             context.emit(
-                .refused("INFO: a failover that loses messages is noticed only where a stream is shorter (+info)")
+                .refused("INFO: without +info, message loss in a failover is only detected if a stream has shrunk")
             )
         }
         if let latest, history.continues(latest.history, isSameServer: latest.server == server, witness: witness) {
@@ -109,6 +109,6 @@ final class HistoryMonitor {
     }
 
     private func disconnect(fromReplica replica: ServerHistory) {
-        context.disconnect("\(server) is a replica of \(replica.source): what is published there stays there")
+        context.disconnect("\(server) is a replica of \(replica.source): publishes would reach no other server")
     }
 }

@@ -6,7 +6,7 @@ import RESP
 /// may be missing, and the new server alone cannot tell. Redis identifies histories by a replication id, and each
 /// room's stream stores the history in which its epoch began (`StreamHead.history`).
 package struct ServerHistory: Equatable, Sendable {
-    /// `master_replid`. Empty if it is unknown, because this user may not ask.
+    /// `master_replid`. Empty if it is unknown, because this user may not run `INFO`.
     package var id = ""
     /// `master_replid2`: the history that the current one continues, as long as the server remembers it.
     package var former = ""
@@ -47,7 +47,7 @@ package struct ServerHistory: Equatable, Sendable {
     ///
     /// - Parameters:
     ///   - isSameServer: both histories were reported at the same address.
-    ///   - witness: the current answer of the server of `last`, if it was asked.
+    ///   - witness: what the server of `last` reports now, if it was queried.
     package func continues(_ last: ServerHistory, isSameServer: Bool, witness: ServerHistory?) -> Bool {
         guard !id.isEmpty, !last.id.isEmpty else { return false }
         if id == last.id { return true }
@@ -57,7 +57,7 @@ package struct ServerHistory: Equatable, Sendable {
         // The server was restarted, and has read all writes from its own disk.
         if isSameServer, last.isLogged, isLogged, former.isEmpty { return true }
         // `FAILOVER` waits until the replica has everything. The old master then follows the new one without losing
-        // data. Otherwise it would have needed a full copy, and would no longer know the former id.
+        // data. Otherwise it would have needed a full resynchronization, and would no longer know the former id.
         guard let witness, !witness.run.isEmpty, witness.run == last.run else { return false }
         return former == last.id && witness.isReplica && witness.id == id && witness.former == last.id
     }

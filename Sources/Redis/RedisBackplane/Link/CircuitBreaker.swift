@@ -1,7 +1,7 @@
 import Primitives
 
 /// Stops a program from using a service that does not answer. A closed breaker allows all attempts, an open one refuses
-/// them at once, and a half-open one allows a single attempt as a test (M. Nygard, Release It!, "Circuit Breaker").
+/// them immediately, and a half-open one allows a single attempt as a test (M. Nygard, Release It!, "Circuit Breaker").
 package struct CircuitBreaker: Sendable {
     package enum State: String, Sendable {
         case closed, open
@@ -41,7 +41,7 @@ package struct CircuitBreaker: Sendable {
         if successes >= successesNeeded { state = .closed }
     }
 
-    /// Notes a failure. If this opens the breaker, it stays open for `pause`.
+    /// Records a failure. If this opens the breaker, it stays open for `pause`.
     package mutating func failed(at now: Instant, pause: Interval) {
         failures += 1
         guard state == .halfOpen || failures >= threshold else { return }
@@ -50,12 +50,12 @@ package struct CircuitBreaker: Sendable {
         opensUntil = now + pause
     }
 
-    /// Allows the next attempt at once.
+    /// Allows the next attempt immediately.
     package mutating func hurry(at now: Instant) { opensUntil = min(opensUntil, now) }
 }
 
-/// Growing pauses between attempts. They are partly random, so that the nodes do not all return at the same time after
-/// a server has failed. Source: "Exponential Backoff And Jitter", AWS Architecture Blog, 2015 ("equal jitter").
+/// Exponential backoff with jitter, so that the nodes do not all reconnect at the same time after a server has failed.
+/// Source: "Exponential Backoff And Jitter", AWS Architecture Blog, 2015 ("equal jitter").
 package struct Backoff: Sendable {
     private let base: Interval
     private let ceiling: Interval

@@ -73,7 +73,7 @@ final class LinkMonitor {
         let now = context.now
         if let sentAt = probeSentAt, now - sentAt > context.settings.socketTimeout {
             probeSentAt = nil
-            return context.disconnect("what is published is not received")
+            return context.disconnect("the Pub/Sub probe timed out")
         }
         guard now >= nextProbe, probeSentAt == nil else { return }
         nextProbe = now + context.settings.probeInterval

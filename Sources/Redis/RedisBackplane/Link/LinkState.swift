@@ -3,7 +3,7 @@ import Primitives
 /// The state of the node's link to Redis, and the time of the next attempt.
 ///
 /// The link consists of all dedicated connections, which are established and closed together. After a loss, the node
-/// tries again with growing pauses. When the retries are used up, the breaker opens, and the node falls back to local
+/// retries with exponential backoff. When the retries are used up, the breaker opens, and the node falls back to local
 /// delivery. Attempts continue in the half-open state with ever longer pauses, and the first one that restores all
 /// subscriptions ends the fallback.
 package struct LinkState: Sendable {
@@ -20,7 +20,7 @@ package struct LinkState: Sendable {
     package private(set) var breaker: CircuitBreaker
     /// Rooms are served locally.
     package private(set) var isFallback = false
-    /// The reason of the last failure, as text.
+    /// The reason for the last failure.
     package private(set) var reason = "not connected yet"
     /// The number of connection attempts since the start.
     package private(set) var attempts: UInt64 = 0
@@ -36,7 +36,7 @@ package struct LinkState: Sendable {
         random = Xoshiro256(seed: seed)
     }
 
-    /// Returns true if an attempt is due, which begins with this call.
+    /// Starts an attempt and returns true if one is due.
     package mutating func begin(at now: Instant) -> Bool {
         guard phase == .down, now >= nextAttempt, breaker.allows(at: now) else { return false }
         phase = .connecting
@@ -70,8 +70,7 @@ package struct LinkState: Sendable {
         if breaker.state == .open { isFallback = true }
     }
 
-    /// A server is known to be available again. The next attempt is due at once, and the pauses start again from the
-    /// shortest one.
+    /// A server is known to be available again. The next attempt is due immediately, and the backoff is reset.
     package mutating func hurry(at now: Instant) {
         guard phase == .down else { return }
         backoff.reset()

@@ -92,7 +92,7 @@ final class PubSubRooms {
         // A server that cannot save or is running a script rejects PING, but its subscriptions still work.
         if subscriptions.isComplete || error.hasPrefix("MISCONF") { return false }
         guard error.hasPrefix("NOPERM") else {
-            context.disconnect("the subscription is refused: \(error)")
+            context.disconnect("the subscription was refused: \(error)")
             return false
         }
         // Channels are subscribed to first. The ACL rule `&chat_system*` allows them but not the pattern, because Redis
@@ -103,7 +103,7 @@ final class PubSubRooms {
             return false
         }
         let pattern = String(decoding: names.pattern, as: UTF8.self)
-        context.emit(.refused("PSUBSCRIBE \(pattern): every room is subscribed by itself (ACL rule &\(pattern))"))
+        context.emit(.refused("PSUBSCRIBE \(pattern): subscribing to each room instead (ACL rule &\(pattern))"))
         usesPattern = false
         _ = subscriptions.drop(.pattern, names.pattern)
         let channels = interest.keys.map { names.channel(of: $0) }.sorted { $0.lexicographicallyPrecedes($1) }

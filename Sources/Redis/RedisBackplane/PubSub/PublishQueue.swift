@@ -8,7 +8,7 @@ import Rooms
 /// While Redis is available, all subscribers get messages through Redis, including those of this node. Without Redis,
 /// only local subscribers get them, directly. If the link breaks, the outcome of unanswered publishes is unknown. But
 /// this node subscribes to the same channel, so the messages that it has received were delivered. Only the others are
-/// sent again or delivered locally. Other nodes may get repeated messages twice. Setting `retry_on_timeout` to `false`
+/// sent again or delivered locally. Other nodes may get retried messages twice. Setting `retry_on_timeout` to `false`
 /// prevents this.
 package struct PublishQueue: Sendable {
     package struct Item: Sendable {

@@ -2,7 +2,7 @@ import RESP
 
 /// The channels and patterns that this node subscribes to, and whether the server has confirmed them.
 ///
-/// Entries keep their places, so that the order of the commands does not depend on a hash table.
+/// Entries keep their slots, so that the order of the commands does not depend on a hash table.
 package struct SubscriptionTable: Sendable {
     package enum Kind: Sendable {
         case channel, pattern
@@ -14,8 +14,8 @@ package struct SubscriptionTable: Sendable {
         var isAcknowledged = false
     }
 
-    /// The most names in one SUBSCRIBE. The server answers each name, and can handle other traffic between two
-    /// commands.
+    /// The maximum number of names in one SUBSCRIBE. The server answers each name, and can handle other traffic between
+    /// two commands.
     static let batch = 512
 
     private var rows: [Row?] = []

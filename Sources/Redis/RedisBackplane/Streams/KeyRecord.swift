@@ -1,8 +1,8 @@
 import RESP
 import Rooms
 
-/// The value of an idempotency key in Redis: the id of its message or `-` for a reservation, then a blank and the user
-/// if there is one. Nodes of earlier versions take a value with a user for a reservation, and search the stream.
+/// The value of an idempotency key in Redis: the id of its message, or `-` for a reservation, followed by a space and
+/// the user if there is one. Earlier versions treat a value with a user as a reservation, and search the stream.
 package struct KeyRecord {
     package var id: StreamID?
     var user: UserKey

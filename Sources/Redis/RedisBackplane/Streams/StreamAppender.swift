@@ -119,7 +119,7 @@ final class StreamAppender {
             room.appends.retryLater(append)
             room.delayReopening(until: context.now + BackplaneContext.busyPause)
         } else {
-            refuse(append, reason: value.errorText ?? "an unknown answer to XADD")
+            refuse(append, reason: value.errorText ?? "unexpected reply to XADD")
         }
         guard room.appends.inFlight == 0 else { return }
         guard room.appends.hasRejected else { return idempotency.searchIfDue(in: room) }

@@ -14,7 +14,7 @@ package struct StreamID: Equatable, Comparable, Sendable, CustomStringConvertibl
     }
 
     package init?(_ text: String) {
-        // Splitting by characters takes longer than all else that is done with an entry.
+        // Works on UTF-8, because splitting by `Character` would take longer than all other work on an entry.
         guard let dash = text.utf8.firstIndex(of: UInt8(ascii: "-")), let milliseconds = UInt64(text[..<dash]),
             let sequence = UInt64(text[text.utf8.index(after: dash)...])
         else { return nil }
@@ -143,7 +143,7 @@ package struct StreamHead: Equatable, Sendable {
         places.first { $0.consumer == consumer }.map(cursor).map { ($0.offset, $0.isOfFormerEpoch) }
     }
 
-    /// Attempts at a message that was lost do not count for the one that has its offset now.
+    /// Failed attempts to deliver a lost message do not count against the message that now has its offset.
     func failures(of consumer: [UInt8]) -> FailedAttempts {
         guard let id = attempts[RedisNames.attemptsGroup(consumer)] else { return .zero }
         let failures = StreamPosition.failures(id)

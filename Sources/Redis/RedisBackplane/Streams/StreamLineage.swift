@@ -5,7 +5,7 @@ import Rooms
 /// The successive epochs of one numbering of a room's messages, oldest first.
 ///
 /// When the server's history changes, the room begins a new epoch and keeps the surviving messages. The offsets
-/// continue behind them. Example: messages after offset 7 are lost, and the stream then contains `50-0 … 50-6, 90-7,
+/// continue after them. Example: messages after offset 7 are lost, and the stream then contains `50-0 … 50-6, 90-7,
 /// 90-8`. Epoch 90 has the offsets 1 to 9. A position in epoch 50 says nothing about the last two.
 package struct StreamLineage: Equatable, Sendable {
     package struct Epoch: Equatable, Sendable {
@@ -42,7 +42,7 @@ package struct StreamLineage: Equatable, Sendable {
         zip(epochs, epochs.dropFirst()).map { HubMessage.FormerEpoch(epoch: $0.number, end: $1.start) }
     }
 
-    /// The same for the ids of messages.
+    /// The same epochs, in the form used to derive message ids.
     var origins: EpochLineage {
         former.reduce(into: EpochLineage()) { $0.close(at: Position(epoch: $1.epoch, offset: $1.end)) }
     }

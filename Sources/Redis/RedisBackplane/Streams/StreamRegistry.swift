@@ -90,7 +90,7 @@ final class StreamRegistry {
         guard let replies else { return }
         // BUSYGROUP only means that the group already exists. The first other error is the cause of those that follow.
         let error = replies.lazy.compactMap(\.errorText).first { !$0.hasPrefix("BUSYGROUP") }
-        context.emit(.refused(error ?? "a stream without the group of its epoch"))
+        context.emit(.refused(error ?? "a stream is missing its epoch group"))
     }
 
     /// Returns the commands that create the stream if it does not exist, and read its epoch, bounds and cursors.

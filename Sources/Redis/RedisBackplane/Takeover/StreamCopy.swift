@@ -2,12 +2,12 @@ import Primitives
 import RESP
 import Rooms
 
-/// Turns a room's stream into the parts by which a cluster takes it over, page by page, up to where the stream ended
-/// when the copy began.
+/// Converts a room's stream, page by page, into the `RoomPart`s that a cluster imports during a takeover. It stops
+/// where the stream ended when the copy started.
 package struct StreamCopy: Sendable {
     private static let page = 100
     private static let partBytes = 256 << 10
-    /// Of more messages that are missing, nobody keeps places. What comes before them is left out.
+    /// The largest gap that is filled with placeholders. Messages before a larger gap are dropped.
     private static let holeMax: UInt64 = 4096
 
     package let room: RoomName
@@ -17,7 +17,7 @@ package struct StreamCopy: Sendable {
     package private(set) var epoch: UInt64
     /// The offset of the first message that the cluster lacks.
     private var next: UInt64
-    /// Several machines have written the times of the messages, and a room's must not go back.
+    /// Timestamps come from several machines' clocks, but must not decrease within a room.
     private var lastTime: Timestamp = 0
     /// Messages were gone before they could be copied. Their idempotency keys are not in the parts.
     package private(set) var hasGaps: Bool
@@ -45,7 +45,7 @@ package struct StreamCopy: Sendable {
     package var consumers: Int { stream.cursors.count }
     package var isComplete: Bool { next >= stream.head.next }
 
-    /// The first part. Its outcome is for `goOn(after:)`.
+    /// The first part. Pass its outcome to `goOn(after:)`.
     package var beginning: RoomPart {
         let cursors = stream.cursors.filter { $0.consumer.count <= ConsumerName.limit }.map { cursor in
             RoomPart.Cursor(
@@ -76,7 +76,7 @@ package struct StreamCopy: Sendable {
         return true
     }
 
-    /// The command whose answer is for `take`.
+    /// The command that reads the next page. Pass its reply to `take`.
     package var nextPage: RESPCommand {
         let (from, to) = (stream.lineage.id(of: next), stream.lineage.id(of: stream.head.next - 1))
         return RESPCommand(
@@ -127,7 +127,7 @@ package struct StreamCopy: Sendable {
         return parts
     }
 
-    /// In the place of a message that somebody has deleted: one that is not delivered, because it has expired. Only
-    /// histories show it, as null.
+    /// The placeholder for a deleted message. It has already expired, so it is never delivered, and only shows up in
+    /// the history, as null.
     private static let gone = MessageBody(payload: Array("null".utf8)[...], timeToLive: 1).encoded()[...]
 }
