@@ -6,7 +6,7 @@ import Primitives
 /// it is.
 struct ListenerRole {
     /// Where a command on keys has to go.
-    enum Place {
+    enum Route {
         case partition(Int, slot: UInt32?)
         /// The command concerns all keys.
         case everywhere
@@ -24,7 +24,7 @@ struct ListenerRole {
         self.shard = shard
     }
 
-    var kind: RESPListenerKind { listener.listenerRole }
+    var kind: RESPListenerKind { listener.kind }
 
     /// The mode that HELLO and INFO report.
     var mode: String {
@@ -40,7 +40,7 @@ struct ListenerRole {
     /// Returns true if the command exists on this listener.
     @inline(__always)
     func shows(_ row: Int) -> Bool {
-        shard.table.rows[row].traits.contains(kind == .sentinel ? .onSentinel : .offSentinel)
+        shard.registry.rows[row].traits.contains(kind == .sentinel ? .onSentinel : .offSentinel)
     }
 
     /// True if clients must not write here. Scripts run, but the writes in them are refused.
@@ -48,10 +48,10 @@ struct ListenerRole {
 
     /// Returns why this listener, or the cluster's feature level, does not allow the command.
     func refusal(of command: ParsedCommand) -> String? {
-        let row = shard.table.rows[command.row]
+        let row = shard.registry.rows[command.row]
         if row.flags.contains(.write), isReadOnly { return ListenerRole.readOnly }
         guard row.traits.contains(.leveled) else { return nil }
-        return shard.table.commands[command.row].refusal(command.arguments, clusterLevel: shard.broker.featureLevel)
+        return shard.registry.commands[command.row].refusal(command.arguments, clusterLevel: shard.broker.featureLevel)
     }
 
     // MARK: Routing
@@ -59,24 +59,24 @@ struct ListenerRole {
     var keyPartitions: Int { shard.broker.keyPartitions }
 
     /// False if all key commands go to the first partition, so that their keys need not be hashed.
-    @inline(__always) var spreadsKeys: Bool { kind == .cluster || keyPartitions > 1 }
+    @inline(__always) var routesByKey: Bool { kind == .cluster || keyPartitions > 1 }
 
     func partition(ofSlot slot: UInt32) -> Int { KeyShare.partition(ofSlot: slot, keyPartitions) }
 
     /// Routes a command. For one with a single key, such as GET, the arguments are not copied.
-    func place(of command: ParsedCommand, readsReplicas: Bool) -> Place {
-        let row = shard.table.rows[command.row]
-        guard row.hasOneKey else { return place(command.row, command.arguments, readsReplicas: readsReplicas) }
+    func route(of command: ParsedCommand, readsReplicas: Bool) -> Route {
+        let row = shard.registry.rows[command.row]
+        guard row.hasOneKey else { return route(command.row, command.arguments, readsReplicas: readsReplicas) }
         let slot = HashSlot.slot(of: command[1])
-        return place(of: slot, mayReadReplica: readsReplicas && row.flags.contains(.readonly))
+        return route(of: slot, mayReadReplica: readsReplicas && row.flags.contains(.readonly))
     }
 
     /// `arguments` begins with the command's name.
-    func place(_ row: Int, _ arguments: [[UInt8]], readsReplicas: Bool) -> Place {
-        let table = shard.table
-        let keys = table.commands[row].keyPositions(arguments) ?? []
+    func route(_ row: Int, _ arguments: [[UInt8]], readsReplicas: Bool) -> Route {
+        let registry = shard.registry
+        let keys = registry.commands[row].keyPositions(arguments) ?? []
         guard let first = keys.first else {
-            return table.rows[row].traits.contains(.everywhere) ? .everywhere : .partition(0, slot: nil)
+            return registry.rows[row].traits.contains(.everywhere) ? .everywhere : .partition(0, slot: nil)
         }
         let slot = HashSlot.slot(of: arguments[first.index])
         for key in keys.dropFirst() {
@@ -84,13 +84,13 @@ struct ListenerRole {
             let isTogether = kind == .cluster ? other == slot : partition(ofSlot: other) == partition(ofSlot: slot)
             if !isTogether { return .refused(ListenerRole.crossSlot) }
         }
-        return place(of: slot, mayReadReplica: readsReplicas && table.rows[row].flags.contains(.readonly))
+        return route(of: slot, mayReadReplica: readsReplicas && registry.rows[row].flags.contains(.readonly))
     }
 
     /// On the cluster listener, a client is redirected unless this node serves the slot.
-    func place(of slot: UInt32, mayReadReplica: Bool) -> Place {
+    func route(of slot: UInt32, mayReadReplica: Bool) -> Route {
         let home = partition(ofSlot: slot)
-        let here = Place.partition(home, slot: slot)
+        let here = Route.partition(home, slot: slot)
         guard let topology = redirectingTopology, topology.partitions.indices.contains(home) else { return here }
         guard let owner = topology.partitions[home].owner, let node = topology.node(owner) else {
             return .refused("CLUSTERDOWN Hash slot not served")

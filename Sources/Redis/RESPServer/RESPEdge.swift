@@ -15,7 +15,7 @@ package final class RESPEdge: @unchecked Sendable {
     package let node: RESPNode
     let loop: any RESPLoop
     let broker: any RESPBroker
-    let table = CommandRegistry.all
+    let registry = CommandRegistry.all
 
     package internal(set) var metrics = RESPMetrics()
     /// True while new clients are refused because the node is draining.
@@ -23,7 +23,7 @@ package final class RESPEdge: @unchecked Sendable {
     /// True if no connections are accepted because the node is stopping.
     package private(set) var isStopping = false
     package internal(set) var settings: RESPSettings
-    private(set) var users: UserTable
+    private(set) var users: UserRegistry
     /// The blocked commands of the clients that the last change of users has closed.
     private(set) var ticketsOfRemovedUsers: [KeyTicket] = []
     /// The arguments that pass the channels' message size limits to a script. Empty if there are no limits.
@@ -63,10 +63,10 @@ package final class RESPEdge: @unchecked Sendable {
 
     var budget: FlightBudget
     /// The size of the batches and publishes in flight of all connections of this shard.
-    package var bytesUnderWay: Int { budget.bytes }
+    package var bytesInFlight: Int { budget.bytes }
 
     /// Connections whose batch waits for capacity and that have nothing else in flight, oldest first.
-    private var awaitingRoom: Deque<RESPConnection> = []
+    private var awaitingCapacity: Deque<RESPConnection> = []
     /// Connections with a long-running operation. One of them advances at each tick.
     private var awaitingTick: Deque<RESPConnection> = []
 
@@ -74,7 +74,7 @@ package final class RESPEdge: @unchecked Sendable {
     /// Each session's form is its RESP version.
     var delivery = Delivery<PushFrame>()
     var channels: ContiguousArray<Channel?> = []
-    var patterns = PatternTable()
+    var patterns = PatternIndex()
 
     /// A room that connections here are subscribed to.
     struct Channel {
@@ -96,7 +96,7 @@ package final class RESPEdge: @unchecked Sendable {
         scriptLimits = settings.messageLimits.ofChannels(settings.channelNames)?.arguments ?? []
         now = loop.now
         wall = loop.wall
-        metrics.commands = Array(repeating: RESPMetrics.CommandCount(), count: table.commands.count)
+        metrics.commands = Array(repeating: RESPMetrics.CommandCount(), count: registry.commands.count)
         node.join(self)
         // Read again after joining, so that no change is missed. The node pushes later changes to the shard.
         users = node.users
@@ -150,7 +150,7 @@ package final class RESPEdge: @unchecked Sendable {
             stream: stream,
             session: session,
             listenerRole: ListenerRole(listener, of: self),
-            client: ClientFacts(id: id, address: address, defaultUser: users.defaultUser, now: now)
+            client: RESPClientState(id: id, address: address, defaultUser: users.defaultUser, now: now)
         )
         while sessions.count <= Int(session.slot) { sessions.append(nil) }
         sessions[Int(session.slot)] = connection
@@ -203,7 +203,7 @@ package final class RESPEdge: @unchecked Sendable {
         if let pause, pause.until <= now { pauseChanged(nil) }
         for connection in waitingForReplicas { connection.checkReplicas() }
         if case .tick(let step) = awaitingTick.popFirst()?.pipeline.awaited { step() }
-        if !leaving.isEmpty { letGo() }
+        if !leaving.isEmpty { closeDrainedConnections() }
         if trackedKeys.ofShard > 0 { trimTracking() }
         if now >= nextSweep {
             nextSweep = now + .seconds(1)
@@ -216,7 +216,7 @@ package final class RESPEdge: @unchecked Sendable {
 
     // MARK: Users
 
-    func usersChanged(_ changes: [UserTable.Change], revision: UInt64) {
+    func usersChanged(_ changes: [UserRegistry.Change], revision: UInt64) {
         readClocks()
         users.apply(changes, revision: revision)
         // Usually only a few clients are affected.
@@ -274,14 +274,14 @@ package final class RESPEdge: @unchecked Sendable {
     /// Called after input of any kind. Its output is sent at the end of the turn.
     func finishInput() {
         while let connection = closing.popLast() { connection.close() }
-        while let connection = awaitingRoom.first, budget.allows(connection.pipeline.neededRoom) {
-            awaitingRoom.removeFirst()
-            connection.roomCame()
+        while let connection = awaitingCapacity.first, budget.allows(connection.pipeline.neededCapacity) {
+            awaitingCapacity.removeFirst()
+            connection.onCapacityAvailable()
         }
         if delivery.hasOutput { loop.needsFlush() }
     }
 
-    func awaitRoom(_ connection: RESPConnection) { awaitingRoom.append(connection) }
+    func awaitCapacity(_ connection: RESPConnection) { awaitingCapacity.append(connection) }
 
     func awaitTick(_ connection: RESPConnection) { awaitingTick.append(connection) }
 
@@ -360,19 +360,19 @@ package final class RESPEdge: @unchecked Sendable {
     /// Selects up to `count` more connections to close, and returns how many. Each closes once it has its replies.
     package func move(_ count: Int) -> Int {
         readClocks()
-        var told = 0
-        while told < count, let connection = staying.popLast() {
+        var selected = 0
+        while selected < count, let connection = staying.popLast() {
             guard connection.isOpen else { continue }
             connection.beginLeaving()
             leaving.append(connection)
-            told += 1
+            selected += 1
         }
-        letGo()
+        closeDrainedConnections()
         finishInput()
-        return told
+        return selected
     }
 
-    private func letGo() {
+    private func closeDrainedConnections() {
         var waiting: [RESPConnection] = []
         swap(&waiting, &leaving)
         waiting.removeAll { $0.leaveWhenIdle() }

@@ -19,7 +19,7 @@ package final class RESPNode: Sendable {
         var slowlog: [SlowCommand] = []
         var slowlogID: UInt64 = 0
         var bigKeys = BigKeys()
-        var users: UserTable
+        var users: UserRegistry
         var accessLog = AccessLog()
         /// The number of subscribers of each name, by `Subscriptions.Kind`.
         var subscribers: [[[UInt8]: Int]] = [[:], [:], [:]]
@@ -59,7 +59,7 @@ package final class RESPNode: Sendable {
         let initial = RedisUser(defaultUserOf: settings, digest: actions.digest)
         state = RankedLock(
             .registry,
-            State(settings: settings, users: UserTable(initial: initial), statisticsReset: wall)
+            State(settings: settings, users: UserRegistry(initial: initial), statisticsReset: wall)
         )
     }
 
@@ -222,12 +222,12 @@ package final class RESPNode: Sendable {
 
     // MARK: Users
 
-    var users: UserTable { state.withLock { $0.users } }
+    var users: UserRegistry { state.withLock { $0.users } }
 
     /// Applies changes to the cluster's users. Always called on the same thread.
     package func setUsers(_ changes: [RESPUserChange], revision: UInt64) {
         guard revision > users.revision else { return }
-        let changes = made(changes)
+        let changes = parsed(changes)
         // Each shard has its own registry, so that a change need not copy all users.
         let shards = state.withLock { state in
             state.users.apply(changes, revision: revision)
@@ -237,7 +237,7 @@ package final class RESPNode: Sendable {
     }
 
     /// A user whose rules are unchanged keeps its identity, because shards detect changes with `===`.
-    private func made(_ changes: [RESPUserChange]) -> [UserTable.Change] {
+    private func parsed(_ changes: [RESPUserChange]) -> [UserRegistry.Change] {
         let users = users
         return changes.map { change in
             guard let rules = change.rules else { return (change.name, nil) }

@@ -43,7 +43,7 @@ extension RESPConnection {
         note(.request, "input exceeded resp.query_buffer")
     }
 
-    func noteBreach(_ text: String?) {
+    func noteProtocolError(_ text: String?) {
         shard.metrics.protocolErrors += 1
         note(.request, text.map { RESPConnection.shown(Array($0.utf8)) } ?? "not speaking the Redis protocol")
     }

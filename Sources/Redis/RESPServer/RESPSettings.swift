@@ -19,7 +19,7 @@ package enum RESPListenerKind: UInt8, Sendable {
 
 /// The settings of one Redis listener.
 package struct RESPListenerSettings: Sendable {
-    package var listenerRole: RESPListenerKind
+    package var kind: RESPListenerKind
     package var port: Int
     /// On the cluster listener, answers commands on other nodes' keys too, instead of redirecting the client with
     /// MOVED.
@@ -27,8 +27,8 @@ package struct RESPListenerSettings: Sendable {
     /// The server address in `CLIENT LIST`.
     package var address: String
 
-    package init(listenerRole: RESPListenerKind, port: Int, address: String = "127.0.0.1", proxiesKeys: Bool = false) {
-        self.listenerRole = listenerRole
+    package init(kind: RESPListenerKind, port: Int, address: String = "127.0.0.1", proxiesKeys: Bool = false) {
+        self.kind = kind
         self.port = port
         self.address = address
         self.proxiesKeys = proxiesKeys
@@ -68,14 +68,14 @@ package struct RESPSettings: Sendable {
     /// Batches of one connection that may be in flight together. Further commands are gathered into larger batches.
     package var batchesInFlight = 8
     /// Publishes of one connection that may be in flight together.
-    package var publishesUnderWay = 1024
+    package var publishesInFlight = 1024
     /// Bytes of batches or publishes of one connection that may be in flight. After that, its input waits.
-    package var bytesUnderWay = 4 << 20
+    package var bytesInFlight = 4 << 20
     /// The same limit for all connections of the node together, divided among its shards. A connection with nothing
     /// else in flight may exceed it with a read-only batch, a transaction or a publish, and so may a batch that is
     /// alone in flight on its shard. The limit is lower than what the streams to the owners accept, because commands
     /// that those refuse are answered with an error.
-    package var nodeBytesUnderWay = 12 << 20
+    package var nodeBytesInFlight = 12 << 20
     /// Commands and bytes between MULTI and EXEC.
     package var transactionCommands = 100_000
     package var transactionBytes = 6 << 20
@@ -101,7 +101,7 @@ package struct RESPSettings: Sendable {
     package var slowlogLength = 128
     /// The reply sizes at which MEMORY DOCTOR reports a key (`big-key-bytes`, `big-key-elements`).
     var bigKeys = BigKeys.Limits()
-    /// Keys that the node remembers for clients with CLIENT TRACKING; 0: no limit (`tracking-table-max-keys`).
+    /// Keys that the node remembers for clients with CLIENT TRACKING; 0: no limit (`tracking-registry-max-keys`).
     package var trackedKeys = 1_000_000
     /// Has no effect. In Redis, it says how much of a long list is compressed, which clients cannot see.
     package var listCompressDepth = 0
@@ -379,7 +379,7 @@ package struct RESPTopology: Equatable, Sendable {
     }
 
     /// The other nodes that have a replica of the first key partition.
-    var otherCopies: [Node] {
+    var otherReplicas: [Node] {
         guard let first = partitions.first else { return [] }
         return ([first.owner].compactMap { $0 } + first.replicas).filter { $0 != me }.compactMap { node($0) }
     }

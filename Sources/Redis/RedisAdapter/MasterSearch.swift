@@ -13,7 +13,7 @@ final class MasterSearch {
     private let dial: (Address, _ verifiesRole: Bool, @escaping Ready) -> Void
     /// The timeout for a former master's answer. The answer may avoid new epochs, but must not delay the failover.
     private static let timeout = Interval.milliseconds(500)
-    private var questions: [(connection: RedisConnection, until: Instant)] = []
+    private var queries: [(connection: RedisConnection, until: Instant)] = []
 
     init(dial: @escaping (Address, _ verifiesRole: Bool, @escaping Ready) -> Void) { self.dial = dial }
 
@@ -45,9 +45,9 @@ final class MasterSearch {
     func ask(_ address: Address, _ done: @escaping (ServerHistory?) -> Void) {
         dial(address, false) { [weak self] result in
             guard let self, case .success(let connection) = result else { return done(nil) }
-            questions.append((connection, MonotonicClock.now() + MasterSearch.timeout))
+            queries.append((connection, MonotonicClock.now() + MasterSearch.timeout))
             connection.onClosed = { [weak self] _ in
-                self?.questions.removeAll { $0.connection === connection }
+                self?.queries.removeAll { $0.connection === connection }
                 done(nil)
             }
             var info = ""
@@ -55,7 +55,7 @@ final class MasterSearch {
                 connection.send(RESPCommand("INFO", section)) { [weak self, unowned connection] reply in
                     info += reply.text ?? ""
                     guard section == "replication" else { return }
-                    self?.questions.removeAll { $0.connection === connection }
+                    self?.queries.removeAll { $0.connection === connection }
                     connection.onClosed = nil
                     connection.close(.closed("asked"))
                     done(ServerHistory(info: info))
@@ -65,8 +65,8 @@ final class MasterSearch {
     }
 
     func tick(_ now: Instant) {
-        for question in questions where question.until <= now { question.connection.close(.timeout) }
+        for question in queries where question.until <= now { question.connection.close(.timeout) }
     }
 
-    func stop() { for question in questions { question.connection.close(.closed("this node is stopping")) } }
+    func stop() { for question in queries { question.connection.close(.closed("this node is stopping")) } }
 }

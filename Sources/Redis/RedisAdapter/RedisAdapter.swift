@@ -207,7 +207,7 @@ package final class RedisAdapter: @unchecked Sendable {
             case .success(let address):
                 if address != server { pool.reset("the master has changed") }
                 server = address
-                askLast { [weak self] witness in
+                queryPreviousMaster { [weak self] witness in
                     guard let self, own == generation else { return }
                     connect(own, witness)
                 }
@@ -226,7 +226,7 @@ package final class RedisAdapter: @unchecked Sendable {
     }
 
     /// Asks the former master about its history, if the server has changed.
-    private func askLast(_ done: @escaping (ServerHistory?) -> Void) {
+    private func queryPreviousMaster(_ done: @escaping (ServerHistory?) -> Void) {
         guard let last = lastServer, last != server else { return done(nil) }
         search.ask(last, done)
     }
@@ -272,7 +272,7 @@ package final class RedisAdapter: @unchecked Sendable {
         dedicated.removeAll()
         for connection in ended.values {
             connection.onClosed = nil
-            connection.close(reason, isGivenUp: true)
+            connection.close(reason, discardsOutput: true)
         }
         for connection in opening where connection.role != .pool { connection.close(reason) }
         // The same host name may now resolve to another server.
@@ -314,13 +314,13 @@ package final class RedisAdapter: @unchecked Sendable {
     }
 
     /// The timeout for health checks and statistics.
-    private static let answerTime = Interval.milliseconds(500)
+    private static let statusTimeout = Interval.milliseconds(500)
 
     /// Sends a command with a shorter timeout than clients' requests have.
     private func inquire(_ command: RESPCommand, _ completion: @escaping (Result<[RESPValue], RedisError>) -> Void) {
         let inquiry = Inquiry(completion)
         request([command]) { inquiry.answer($0) }
-        shard.loop.scheduleTask(in: .nanoseconds(Int64(RedisAdapter.answerTime.nanoseconds))) {
+        shard.loop.scheduleTask(in: .nanoseconds(Int64(RedisAdapter.statusTimeout.nanoseconds))) {
             inquiry.answer(.failure(.timeout))
         }
     }
@@ -347,8 +347,8 @@ package final class RedisAdapter: @unchecked Sendable {
             case .failure(let error): completion(error.description)
             case .success(let values):
                 if let error = values.first?.errorText { return completion(error) }
-                let isWhole = !settings.isPubSubEnabled || core.link.phase == .up
-                guard isWhole else { return completion("Pub/Sub is not connected: \(core.link.reason)") }
+                let isConnected = !settings.isPubSubEnabled || core.link.phase == .up
+                guard isConnected else { return completion("Pub/Sub is not connected: \(core.link.reason)") }
                 completion(core.refusal.map { "guaranteed messages are refused: \($0)" })
             }
         }

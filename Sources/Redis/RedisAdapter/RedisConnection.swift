@@ -55,7 +55,7 @@ final class RedisConnection: ByteStreamHandler {
     private var isHandshaking = true
     private var handshakeDeadline = Instant.zero
     /// The server's error during the handshake. If the server then closes the connection, this is the reason.
-    private var objection: String?
+    private var handshakeError: String?
     /// The time of the last write.
     private var lastWrite = Instant.zero
     private var isSubscribed = false
@@ -179,8 +179,8 @@ final class RedisConnection: ByteStreamHandler {
                     return close(.refused(error))
                 }
                 // For example, `max number of clients reached` is the answer to the first command, whatever it is.
-                objection = error
-                return beginOld()
+                handshakeError = error
+                return fallBackToRESP2()
             }
             client = reply.member("id")?.number ?? 0
             finishHandshake(knowsClient: true)
@@ -188,7 +188,7 @@ final class RedisConnection: ByteStreamHandler {
     }
 
     /// Continues with RESP2, for servers that do not support HELLO 3.
-    private func beginOld() {
+    private func fallBackToRESP2() {
         if !credentials.password.isEmpty {
             var auth: [RESPArgument] = ["AUTH"]
             if !credentials.user.isEmpty { auth.append(RESPArgument(credentials.user)) }
@@ -215,8 +215,9 @@ final class RedisConnection: ByteStreamHandler {
             if verifiesRole {
                 send(RESPCommand("ROLE")) { [unowned self] reply in
                     // A user without the permission for ROLE gets a READONLY error later if the server is a replica.
-                    guard let said = reply.elements, said.first?.text != "master" else { return }
-                    guard said.count > 2, said[0].text == "slave", let host = said[1].text, let port = said[2].number
+                    guard let fields = reply.elements, fields.first?.text != "master" else { return }
+                    guard fields.count > 2, fields[0].text == "slave", let host = fields[1].text,
+                        let port = fields[2].number
                     else { return close(.refused("\(address.host):\(address.port) is not a master")) }
                     close(.refused("\(address.host):\(address.port) is a replica of \(host):\(port)"))
                 }
@@ -288,11 +289,11 @@ final class RedisConnection: ByteStreamHandler {
     }
 
     /// - Parameter discardsOutput: the caller has abandoned the buffered commands, so they must not take effect later.
-    func close(_ reason: RedisError, isGivenUp: Bool = false) {
+    func close(_ reason: RedisError, discardsOutput: Bool = false) {
         guard failure == nil else { return }
         failure = reason
         guard let stream else { return finish(reason) }
-        if isGivenUp || reason == .timeout { stream.discard() } else { stream.close() }
+        if discardsOutput || reason == .timeout { stream.discard() } else { stream.close() }
     }
 
     // MARK: ByteStreamHandler
@@ -341,7 +342,7 @@ final class RedisConnection: ByteStreamHandler {
     func writabilityChanged(_ isWritable: Bool) {}
 
     func closed(_ reason: StreamCloseReason) {
-        let refusal = isReady ? nil : objection.map(RedisError.refused)
+        let refusal = isReady ? nil : handshakeError.map(RedisError.refused)
         finish(failure ?? refusal ?? .closed(reason.description))
     }
 
@@ -350,11 +351,11 @@ final class RedisConnection: ByteStreamHandler {
         stream = nil
         pending.removeAll()
         pendingHead = 0
-        let (report, told) = (ready, onClosed)
+        let (report, notify) = (ready, onClosed)
         ready = nil
         onClosed = nil
         onPush = nil
-        if let report { report(.failure(reason)) } else { told?(reason) }
+        if let report { report(.failure(reason)) } else { notify?(reason) }
         flushers.shard.setNeeds(.step)
     }
 }

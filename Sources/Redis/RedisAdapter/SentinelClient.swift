@@ -92,7 +92,8 @@ final class SentinelClient {
                         (1...65535).contains(port)
                     else {
                         let reason =
-                            reply.errorText ?? "\(sentinel.host):\(sentinel.port) does not monitor \(settings.sentinelMaster)"
+                            reply.errorText
+                            ?? "\(sentinel.host):\(sentinel.port) does not monitor \(settings.sentinelMaster)"
                         return next(.refused(reason))
                     }
                     isDone = true
@@ -122,7 +123,7 @@ final class SentinelClient {
                 return
             }
             watch = connection
-            connection.onPush = { [weak self] value in self?.heard(value) }
+            connection.onPush = { [weak self] value in self?.onMessage(value) }
             connection.onClosed = { [weak self] _ in
                 guard let self else { return }
                 watch = nil
@@ -141,7 +142,7 @@ final class SentinelClient {
     }
 
     /// Handles a message of the form `<name> <old ip> <old port> <new ip> <new port>`.
-    private func heard(_ value: RESPValue) {
+    private func onMessage(_ value: RESPValue) {
         guard let parts = value.elements, parts.count == 3, parts[0].text == "message",
             let words = parts[2].text?.split(separator: " "), words.count == 5, words[0] == settings.sentinelMaster,
             let port = Int(words[4])

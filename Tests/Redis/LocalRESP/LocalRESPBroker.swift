@@ -174,7 +174,7 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
         }
         let wall = WallClock.now()
         let outcome = batch.withUnsafeBytes { try? partitions[keyPartition].read($0, from: relay, now: wall) }
-        guard let outcome else { preconditionFailure("a unit of our own") }
+        guard let outcome else { preconditionFailure("a locally built batch must have an outcome") }
         answer(.keys(token, .success(outcome)))
     }
 

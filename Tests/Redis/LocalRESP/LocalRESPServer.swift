@@ -25,7 +25,7 @@ package final class LocalRESPServer: Sendable {
 
     package var port: Int { listeners[0].port }
     /// The port of the listener at this index in `roles`.
-    package func port(_ listenerRole: Int) -> Int { listeners[listenerRole].port }
+    package func port(_ index: Int) -> Int { listeners[index].port }
 
     /// The actions of a server without persistence.
     package static func actions(started: Timestamp = 0) -> RESPActions {
@@ -42,7 +42,7 @@ package final class LocalRESPServer: Sendable {
     package static func start(
         settings: RESPSettings = RESPSettings(),
         keyPartitions: Int = 1,
-        faces: [RESPListenerKind] = [.standalone],
+        roles: [RESPListenerKind] = [.standalone],
         ports: [Int]? = nil,
         proxiesKeys: Bool = false,
         shardCount: Int = 1,
@@ -70,11 +70,11 @@ package final class LocalRESPServer: Sendable {
             }.get()
         }
         var listeners: [Listener] = []
-        for (index, listenerRole) in faces.enumerated() {
+        for (index, kind) in roles.enumerated() {
             var settings = ListenerSettings(host: "127.0.0.1", port: ports?[index] ?? 0)
             settings.mode = .single
             let listener = RESPListenerSettings(
-                listenerRole: listenerRole,
+                kind: kind,
                 port: ports?[index] ?? 0,
                 proxiesKeys: proxiesKeys
             )

@@ -19,8 +19,8 @@ struct CommandTests {
             (.replica, 13_884_066_279_349_852_043), (.sentinel, 12_870_824_184_034_835_090),
         ]
     )
-    func answers(_ listenerRole: RESPListenerKind, _ digest: UInt64) async throws {
-        let server = try await LocalRESPServer.start(faces: [listenerRole])
+    func answers(_ kind: RESPListenerKind, _ digest: UInt64) async throws {
+        let server = try await LocalRESPServer.start(roles: [kind])
         let client = try RESPClient(server)
         let questions = ["COMMAND", "COMMAND DOCS", "COMMAND LIST"] + CommandTests.categories.map { "ACL CAT \($0)" }
         // FNV-1a.

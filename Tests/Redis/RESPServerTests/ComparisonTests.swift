@@ -26,25 +26,25 @@ func freePort() -> Int {
 /// A redis-server and the RESP server, which get the same random commands.
 private struct Pair {
     let redis: RedisProcess
-    let shim: LocalRESPServer
-    let clients: (redis: RESPClient, shim: RESPClient)
+    let vencejo: LocalRESPServer
+    let clients: (redis: RESPClient, vencejo: RESPClient)
 
     static func run(_ body: (Pair) throws -> Void) async throws {
-        let shim = try await LocalRESPServer.start()
+        let vencejo = try await LocalRESPServer.start()
         let redis = try RedisProcess(port: freePort())
         defer { redis.stop() }
         try redis.start()
-        let clients = (try RESPClient(redis.port), try RESPClient(shim))
+        let clients = (try RESPClient(redis.port), try RESPClient(vencejo))
         clients.0.showsBytes = true
         clients.1.showsBytes = true
-        try body(Pair(redis: redis, shim: shim, clients: clients))
-        await shim.stop()
+        try body(Pair(redis: redis, vencejo: vencejo, clients: clients))
+        await vencejo.stop()
     }
 
     /// The reply of both. Records an issue if they differ.
     @discardableResult
     func callAsFunction(_ line: String, _ comment: @autoclosure () -> String = "") -> String {
-        let (one, other) = (clients.redis(line), clients.shim(line))
+        let (one, other) = (clients.redis(line), clients.vencejo(line))
         if one != other {
             let place = zip(one, other).prefix { $0 == $1 }.count
             let parts = [one, other].map { $0.dropFirst(max(0, place - 40)).prefix(120) }
@@ -140,10 +140,10 @@ struct ComparisonTests {
             func key() -> String { "g\(below(3))" }
             var scores = (all: 0, same: 0)
             func member() -> String { "m\(below(400))" }
-            func batch() -> String { ["m", "KM", "ft", "mi"][below(4)] }
+            func unit() -> String { ["m", "KM", "ft", "mi"][below(4)] }
             func length() -> String { String(number(0...1) * [10, 1000, 100_000, 30_000_000][below(4)]) }
             func extent() -> String {
-                below(2) == 0 ? "BYRADIUS \(length()) \(batch())" : "BYBOX \(length()) \(length()) \(batch())"
+                below(2) == 0 ? "BYRADIUS \(length()) \(unit())" : "BYBOX \(length()) \(length()) \(unit())"
             }
             func place() -> String { below(2) == 0 ? "FROMLONLAT \(position())" : "FROMMEMBER \(member())" }
             func options() -> String {
@@ -160,9 +160,9 @@ struct ComparisonTests {
                     )
                 case 3: both("GEOPOS \(key()) \(member()) \(member())")
                 case 4: both("GEOHASH \(key()) \(member()) \(member())")
-                case 5: both("GEODIST \(key()) \(member()) \(member()) \(batch())")
-                case 6: both("GEORADIUS \(key()) \(position()) \(length()) \(batch()) \(options())")
-                case 7: both("GEORADIUSBYMEMBER \(key()) \(member()) \(length()) \(batch()) \(options())")
+                case 5: both("GEODIST \(key()) \(member()) \(member()) \(unit())")
+                case 6: both("GEORADIUS \(key()) \(position()) \(length()) \(unit()) \(options())")
+                case 7: both("GEORADIUSBYMEMBER \(key()) \(member()) \(length()) \(unit()) \(options())")
                 case 8, 9, 10: both("GEOSEARCH \(key()) \(place()) \(extent()) \(options())")
                 case 11: both("GEOSEARCH \(key()) \(place()) \(extent()) COUNT \(1 + below(9)) ANY WITHDIST")
                 case 12:
@@ -171,7 +171,7 @@ struct ComparisonTests {
                     let command = "GEOSEARCHSTORE distances \(key()) \(place()) \(extent()) STOREDIST"
                     both(command)
                     // Redis 7.0 writes more digits, so the numbers are compared.
-                    let stored = [both.clients.redis, both.clients.shim].map { client in
+                    let stored = [both.clients.redis, both.clients.vencejo].map { client in
                         client("ZRANGE distances 0 -1 WITHSCORES").split { " []".contains($0) }.compactMap {
                             Double($0)
                         }

@@ -6,10 +6,10 @@ import Testing
 @Suite(.ownThread)
 struct CredentialTests {
     @Test("nobody can log in as a locked default user", arguments: [RESPListenerKind.cluster, .sentinel])
-    func locked(listenerRole: RESPListenerKind) async throws {
+    func locked(kind: RESPListenerKind) async throws {
         var settings = RESPSettings()
         settings.locksDefaultUser = true
-        let server = try await LocalRESPServer.start(settings: settings, faces: [listenerRole])
+        let server = try await LocalRESPServer.start(settings: settings, roles: [kind])
         let client = try RESPClient(server)
         #expect(client("ACL SETUSER eve on nopass +@all").hasPrefix("-NOAUTH"))
         #expect(client.call([Array("AUTH".utf8), []]).hasPrefix("-WRONGPASS"))

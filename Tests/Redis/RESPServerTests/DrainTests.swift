@@ -47,7 +47,7 @@ struct DrainTests {
         "Commands in flight are answered before their connection closes",
         arguments: [("SET a 1", "OK"), ("PUBLISH a 1", ":0"), ("SUBSCRIBE a", "[subscribe a :1]")]
     )
-    func underWay(command: String, answer: String) async throws {
+    func inFlight(command: String, answer: String) async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
         try await server.onLoop { broker, _ in broker.isHolding = true }

@@ -34,9 +34,9 @@ struct EncodingComparisonTests {
         let process = try RedisProcess(port: freePort())
         defer { process.stop() }
         try process.start()
-        let (redis, shim) = (try RESPClient(process.port), try RESPClient(server))
+        let (redis, vencejo) = (try RESPClient(process.port), try RESPClient(server))
         #expect(redis("CONFIG SET hash-max-listpack-entries 128") == "OK")
-        #expect(shim("SADD s a") == redis("SADD s a") && shim("OBJECT ENCODING s") == "listpack")
+        #expect(vencejo("SADD s a") == redis("SADD s a") && vencejo("OBJECT ENCODING s") == "listpack")
 
         var random = Xoshiro256(seed: seed)
         func below(_ bound: Int) -> Int { Int(random.below(UInt64(bound))) }
@@ -61,7 +61,7 @@ struct EncodingComparisonTests {
                 for _ in 0...below(below(4) == 0 ? 80 : 5) { words += repeated.map(fill) }
             }
             let line = words.joined(separator: " ")
-            var replies = [redis(line), shim(line)]
+            var replies = [redis(line), vencejo(line)]
             if ["HGETALL", "SMEMBERS", "SINTER"].contains(words[0]) {
                 replies = replies.map {
                     $0.dropFirst().dropLast().split(separator: " ").sorted().joined(separator: " ")

@@ -113,9 +113,9 @@ struct FlightTests {
         var settings = RESPSettings()
         settings.batchesInFlight = 3
         settings.batchBytes = 1000
-        settings.publishesUnderWay = 10
-        settings.bytesUnderWay = 10_000
-        settings.nodeBytesUnderWay = 20_000
+        settings.publishesInFlight = 10
+        settings.bytesInFlight = 10_000
+        settings.nodeBytesInFlight = 20_000
         let server = try await LocalRESPServer.start(settings: settings)
         let value = [UInt8](repeating: 120, count: 300)
         let clients = try (0..<6).map { _ in try RESPClient(server) }
@@ -126,7 +126,7 @@ struct FlightTests {
             for _ in 0..<50 { client.raw(command + command) }
         }
         try settle(server)
-        let (seen, bytes) = try await server.onLoop { _, edge in (edge.metrics, edge.bytesUnderWay) }
+        let (seen, bytes) = try await server.onLoop { _, edge in (edge.metrics, edge.bytesInFlight) }
         #expect((1...9).contains(seen.batches))
         #expect((3...30).contains(seen.publishes))
         #expect(bytes <= 20_000 + 6 * 1500)
@@ -135,16 +135,16 @@ struct FlightTests {
         for (number, client) in clients.enumerated() {
             for count in 1...100 { #expect(client.reply() == (number % 2 == 0 ? ":\(count)" : ":0")) }
         }
-        #expect(try await server.onLoop { _, edge in edge.bytesUnderWay } == 0)
+        #expect(try await server.onLoop { _, edge in edge.bytesInFlight } == 0)
 
         // A client that disconnects frees its share of the budget.
         try await server.onLoop { broker, _ in broker.isHolding = true }
         clients[0].send("SET a 1")
         clients[1].send("PUBLISH a 1")
         while try await server.onLoop({ broker, _ in broker.heldCount }) < 2 {}
-        #expect(try await server.onLoop { _, edge in edge.bytesUnderWay } > 0)
+        #expect(try await server.onLoop { _, edge in edge.bytesInFlight } > 0)
         #expect(clients[2]("CLIENT KILL SKIPME YES") == ":5")
-        #expect(try await server.onLoop { _, edge in edge.bytesUnderWay } == 0)
+        #expect(try await server.onLoop { _, edge in edge.bytesInFlight } == 0)
         try await server.onLoop { broker, _ in broker.release() }
         await server.stop()
     }
@@ -152,7 +152,7 @@ struct FlightTests {
     @Test("A client that keeps publishing to its own channel gets each message soon after its reply")
     func ownMessages() async throws {
         var settings = RESPSettings()
-        settings.publishesUnderWay = 8
+        settings.publishesInFlight = 8
         let server = try await LocalRESPServer.start(settings: settings)
         let client = try RESPClient(server)
         _ = client("HELLO 3")
@@ -181,13 +181,13 @@ struct FlightTests {
         settings.batchesInFlight = 3
         settings.batchCommands = 5
         settings.batchBytes = 500
-        settings.publishesUnderWay = 7
-        settings.bytesUnderWay = 3000
+        settings.publishesInFlight = 7
+        settings.bytesInFlight = 3000
         let pipelined = try await LocalRESPServer.start(settings: settings, keyPartitions: keyPartitions)
         let plain = try await LocalRESPServer.start(keyPartitions: keyPartitions)
         let (client, other) = (try RESPClient(pipelined), try RESPClient(plain))
-        var chance = Xoshiro256(seed: 5)
-        func below(_ bound: Int) -> Int { Int(chance.below(UInt64(bound))) }
+        var random = Xoshiro256(seed: 5)
+        func below(_ bound: Int) -> Int { Int(random.below(UInt64(bound))) }
         for _ in 0..<Effort.of(15, thorough: 60) {
             var input: [UInt8] = []
             var expected: [String] = []

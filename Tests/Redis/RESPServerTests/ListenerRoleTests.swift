@@ -29,7 +29,7 @@ struct ListenerRoleTests {
 
     @Test("The cluster listener: topology, MOVED, CROSSSLOT, and a slot without an owner")
     func cluster() async throws {
-        let server = try await LocalRESPServer.start(keyPartitions: 3, faces: [.cluster])
+        let server = try await LocalRESPServer.start(keyPartitions: 3, roles: [.cluster])
         let client = try RESPClient(server)
         #expect(client("CLUSTER SLOTS").hasPrefix("-CLUSTERDOWN"))
         server.node.setTopology(ListenerRoleTests.topology(owners: [0, 1, nil]))
@@ -75,7 +75,7 @@ struct ListenerRoleTests {
 
     @Test("CLUSTER KEYSLOT is CRC16 modulo 16384, and keys of one {tag} share a slot")
     func slots() async throws {
-        let server = try await LocalRESPServer.start(keyPartitions: 3, faces: [.cluster], proxiesKeys: true)
+        let server = try await LocalRESPServer.start(keyPartitions: 3, roles: [.cluster], proxiesKeys: true)
         server.node.setTopology(ListenerRoleTests.topology(owners: [0, 1, 2]))
         let client = try RESPClient(server)
         #expect(ListenerRoleTests.crc16(Array("123456789".utf8)) == 0x31C3, "the specification's own check value")
@@ -104,7 +104,7 @@ struct ListenerRoleTests {
     func proxying() async throws {
         let server = try await LocalRESPServer.start(
             keyPartitions: 3,
-            faces: [.cluster, .standalone],
+            roles: [.cluster, .standalone],
             proxiesKeys: true
         )
         server.node.setTopology(ListenerRoleTests.topology(owners: [1, 1, 2]))
@@ -136,7 +136,7 @@ struct ListenerRoleTests {
 
     @Test("after READONLY, a cluster replica serves reads, and it reports its role consistently")
     func replica() async throws {
-        let server = try await LocalRESPServer.start(faces: [.cluster, .standalone])
+        let server = try await LocalRESPServer.start(roles: [.cluster, .standalone])
         let (client, plain) = (try RESPClient(server), try RESPClient(server.port(1)))
         server.node.setTopology(ListenerRoleTests.topology(owners: [1]))
         server.node.setReplication(RESPReplication(offset: 77))
@@ -185,7 +185,7 @@ struct ListenerRoleTests {
     func sentinelReplica() async throws {
         var settings = RESPSettings()
         settings.replicaPortOffset = 1000
-        let server = try await LocalRESPServer.start(settings: settings, faces: [.replica, .sentinel, .standalone])
+        let server = try await LocalRESPServer.start(settings: settings, roles: [.replica, .sentinel, .standalone])
         let (client, sentinel, plain) = (
             try RESPClient(server), try RESPClient(server.port(1)), try RESPClient(server.port(2))
         )
@@ -238,17 +238,17 @@ struct ListenerRoleTests {
     func onePicture(replicaPortOffset: Int) async throws {
         var settings = RESPSettings()
         settings.replicaPortOffset = replicaPortOffset
-        let faces: [(listenerRole: RESPListenerKind, port: Int)] = [
+        let roles: [(kind: RESPListenerKind, port: Int)] = [
             (.standalone, 6379), (.replica, 7379), (.cluster, 6479), (.sentinel, 26379),
         ]
         var servers: [LocalRESPServer] = []
         var clients: [String: RESPClient] = [:]
         for number in 0..<3 {
-            let server = try await LocalRESPServer.start(settings: settings, faces: faces.map(\.listenerRole))
+            let server = try await LocalRESPServer.start(settings: settings, roles: roles.map(\.kind))
             servers.append(server)
-            for (row, listenerRole) in faces.enumerated()
-            where listenerRole.listenerRole != .replica || replicaPortOffset > 0 {
-                clients["10.0.0.\(number + 1):\(listenerRole.port)"] = try RESPClient(server.port(row))
+            for (row, role) in roles.enumerated()
+            where role.kind != .replica || replicaPortOffset > 0 {
+                clients["10.0.0.\(number + 1):\(role.port)"] = try RESPClient(server.port(row))
             }
         }
         for owner in 0..<3 {
@@ -316,7 +316,7 @@ struct ListenerRoleTests {
 
     @Test("CLUSTER FAILOVER and SENTINEL FAILOVER ask the node to hand over")
     func failover() async throws {
-        let server = try await LocalRESPServer.start(keyPartitions: 3, faces: [.cluster, .sentinel])
+        let server = try await LocalRESPServer.start(keyPartitions: 3, roles: [.cluster, .sentinel])
         try await server.onLoop { broker, _ in broker.replicas = 2 }
         server.node.setTopology(ListenerRoleTests.topology(owners: [1, 0, 0]))
         let (cluster, sentinel) = (try RESPClient(server), try RESPClient(server.port(1)))
@@ -332,7 +332,7 @@ struct ListenerRoleTests {
 
     @Test("The Sentinel listener reports the owner and announces a new one")
     func sentinel() async throws {
-        let server = try await LocalRESPServer.start(faces: [.sentinel])
+        let server = try await LocalRESPServer.start(roles: [.sentinel])
         server.node.setTopology(ListenerRoleTests.topology(owners: [0]))
         let (client, listener) = (try RESPClient(server), try RESPClient(server))
         #expect(client("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster") == "[10.0.0.1 6379]")

@@ -87,7 +87,7 @@ struct LongCommandTests {
         let clients = try (0..<12).map { _ in try RESPClient(server) }
         for (number, client) in clients.enumerated() { client.raw(command("SET", "key\(number)", value: value)) }
         for client in clients { #expect(client.reply() == "OK") }
-        let bytes = try await server.onLoop { _, edge in edge.bytesUnderWay }
+        let bytes = try await server.onLoop { _, edge in edge.bytesInFlight }
         #expect(bytes == 0)
         await server.stop()
     }

@@ -37,7 +37,7 @@ private struct Driver {
                 guard pipeline.admitBatch() else { return holdBack() }
             }
             if !pipeline.isGathering {
-                pipeline.beginBatch(partition: partition, ticket: ticket, isRESP3: false, room: 0)
+                pipeline.beginBatch(partition: partition, ticket: ticket, isRESP3: false, capacity: 0)
             }
             pipeline.gather(command, database: 0, writes: !name.hasPrefix("get"))
             return true
@@ -62,7 +62,7 @@ private struct Driver {
         } else if !offerAlone() {
             return false
         }
-        pipeline.launchPublish(CommandInHand(row: Int(pipeline.nextRequest)), bytes: bytes, answer: nil, &budget)
+        pipeline.launchPublish(CurrentCommand(row: Int(pipeline.nextRequest)), bytes: bytes, answer: nil, &budget)
         return true
     }
 
@@ -76,7 +76,7 @@ private struct Driver {
     mutating func send() {
         switch pipeline.depart(budget, at: .zero) {
         case .stay: break
-        case .queueForRoom: timesQueued += 1
+        case .queueForCapacity: timesQueued += 1
         case .send(let batch, _):
             let (number, bypassesLog) = pipeline.launch(batch, &budget)
             sent.append(Request(number: number, commands: Driver.names(batch), bypassesLog: bypassesLog))
@@ -218,23 +218,23 @@ private struct Driver {
     }
 
     @Test("A write queues once for the shard's capacity, but a lone read does not wait")
-    func room() {
-        var driver = Driver { $0.nodeBytesUnderWay = 2000 }
+    func capacity() {
+        var driver = Driver { $0.nodeBytesInFlight = 2000 }
         driver.budget.spend(1500)
         driver.receive("get")
         driver.answer(1)
         driver.receive("a")
         driver.receive("b")
-        #expect(driver.sent.count == 1 && driver.timesQueued == 1 && driver.pipeline.neededRoom > Batch.overhead)
+        #expect(driver.sent.count == 1 && driver.timesQueued == 1 && driver.pipeline.neededCapacity > Batch.overhead)
         driver.budget.refund(1500)
-        driver.pipeline.roomCame()
+        driver.pipeline.onCapacityAvailable()
         driver.send()
         #expect(driver.sent.last?.commands == ["a", "b"])
     }
 
     @Test("Nothing overtakes a waiting batch while the connection is still queued for an earlier one")
     func stillQueued() {
-        var driver = Driver { $0.nodeBytesUnderWay = 2000 }
+        var driver = Driver { $0.nodeBytesInFlight = 2000 }
         driver.budget.spend(1500)
         driver.receive("a")
         // Another connection's larger batch blocks the queue, while new input causes this one to be sent.
@@ -248,8 +248,8 @@ private struct Driver {
     }
 
     @Test("A command that may block stays alone in its batch while waiting for capacity")
-    func blockerWithoutRoom() {
-        var driver = Driver { $0.nodeBytesUnderWay = 2000 }
+    func blockerWithoutCapacity() {
+        var driver = Driver { $0.nodeBytesInFlight = 2000 }
         driver.budget.spend(1500)
         _ = driver.offer("pop", ticket: 9)
         driver.send()
@@ -261,7 +261,7 @@ private struct Driver {
 
     @Test("Publishes are pipelined up to the limit, and reading resumes at half of it")
     func publishes() {
-        var driver = Driver { $0.publishesUnderWay = 4 }
+        var driver = Driver { $0.publishesInFlight = 4 }
         #expect((0..<5).map { _ in driver.publish() } == [true, true, true, true, false])
         #expect(driver.answerPublish(1) == [1])
         #expect(driver.answerPublish(3) == [])
@@ -304,7 +304,7 @@ private struct Driver {
     )
     func anyOrder(seed: UInt64) {
         var chance = Xoshiro256(seed: seed)
-        var driver = Driver { ($0.batchesInFlight, $0.batchCommands, $0.nodeBytesUnderWay) = (3, 4, 5000) }
+        var driver = Driver { ($0.batchesInFlight, $0.batchCommands, $0.nodeBytesInFlight) = (3, 4, 5000) }
         let commands = (0..<200).map { number in
             (
                 name: ["get", "get", "set", "set", "set", "ping"][Int(chance.below(6))] + "\(number)",
@@ -341,11 +341,11 @@ private struct Driver {
                 others = chance.below(2) == 0 ? 4500 : 0
                 driver.budget.spend(others)
             default:
-                guard timesServed < driver.timesQueued, driver.budget.allows(driver.pipeline.neededRoom) else {
+                guard timesServed < driver.timesQueued, driver.budget.allows(driver.pipeline.neededCapacity) else {
                     continue
                 }
                 timesServed += 1
-                driver.pipeline.roomCame()
+                driver.pipeline.onCapacityAvailable()
                 driver.send()
             }
         }

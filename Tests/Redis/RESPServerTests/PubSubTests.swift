@@ -117,7 +117,7 @@ struct PubSubTests {
     @Test("Pipelined publishes keep their order and have one reply each")
     func order() async throws {
         var settings = RESPSettings()
-        settings.publishesUnderWay = 16
+        settings.publishesInFlight = 16
         let server = try await LocalRESPServer.start(settings: settings)
         let (client, publisher) = (try RESPClient(server), try RESPClient(server))
         _ = client("SUBSCRIBE c")

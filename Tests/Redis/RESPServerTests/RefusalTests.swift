@@ -110,7 +110,11 @@ import Testing
         #expect(monitor("MONITOR") == "OK")
         let text = String(repeating: "x", count: 200_000)
         for _ in 0..<100 where lines.withLock({ $0.isEmpty }) { _ = client("SET k \(text)") }
-        #expect(lines.withLock { $0 } == [#"slow address, user "default": reads too slowly and exceeded resp.output_buffer"#])
+        #expect(
+            lines.withLock { $0 } == [
+                #"slow address, user "default": reads too slowly and exceeded resp.output_buffer"#
+            ]
+        )
         withExtendedLifetime(monitor) {}
         await server.stop()
     }

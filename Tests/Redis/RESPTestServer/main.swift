@@ -5,17 +5,17 @@ import RESPServer
 // benchmarks.
 let arguments = CommandLine.arguments
 let port = arguments.count > 1 ? Int(arguments[1]) ?? 0 : 0
-let listenerRole: RESPListenerKind = arguments.count > 2 && arguments[2] == "cluster" ? .cluster : .standalone
+let kind: RESPListenerKind = arguments.count > 2 && arguments[2] == "cluster" ? .cluster : .standalone
 let partitions = arguments.count > 3 ? Int(arguments[3]) ?? 1 : 1
 var settings = RESPSettings()
 settings.runID = String(repeating: "a", count: 40)
 let server = try await LocalRESPServer.start(
     settings: settings,
     keyPartitions: partitions,
-    faces: [listenerRole],
+    roles: [kind],
     ports: [port]
 )
-if listenerRole == .cluster {
+if kind == .cluster {
     let me = RESPTopology.Node(
         id: String(repeating: "a", count: 40),
         host: "127.0.0.1",

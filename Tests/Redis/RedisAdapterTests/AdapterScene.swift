@@ -19,11 +19,11 @@ final class AdapterScene: Sendable {
     private let record: Record
 
     private final class Record: Sendable {
-        let told = Lock<[HubMessage]>([])
+        let hubMessages = Lock<[HubMessage]>([])
         let events = Lock<[BackplaneEvent]>([])
     }
 
-    var told: [HubMessage] { record.told.withLock { $0 } }
+    var hubMessages: [HubMessage] { record.hubMessages.withLock { $0 } }
     var events: [BackplaneEvent] { record.events.withLock { $0 } }
 
     init(port: Int, _ change: (inout RedisAdapterSettings) -> Void = { _ in }) async throws {
@@ -46,7 +46,7 @@ final class AdapterScene: Sendable {
         let adapter = RedisAdapter(
             shard: shards[0],
             settings: settings,
-            hub: { _, message in record.told.withLock { $0.append(message) } },
+            hub: { _, message in record.hubMessages.withLock { $0.append(message) } },
             note: { event in record.events.withLock { $0.append(event) } }
         )
         self.shards = shards
@@ -100,7 +100,7 @@ final class AdapterScene: Sendable {
     }
 
     private func registrations(of room: String) -> Int {
-        told.count { if case .registered(RoomName(room), _, live: true, _) = $0 { true } else { false } }
+        hubMessages.count { if case .registered(RoomName(room), _, live: true, _) = $0 { true } else { false } }
     }
 
     func tell(_ requests: RoomRequest...) async throws {
@@ -117,7 +117,7 @@ final class AdapterScene: Sendable {
     func fetched(_ token: UInt64) async throws -> FetchReply? {
         var reply: FetchReply?
         _ = try await eventually {
-            for case .fetched(token, _, let result) in told {
+            for case .fetched(token, _, let result) in hubMessages {
                 reply = try? result.get()
                 return true
             }
@@ -127,7 +127,7 @@ final class AdapterScene: Sendable {
     }
 
     var payloads: [String] {
-        told.flatMap { message -> [String] in
+        hubMessages.flatMap { message -> [String] in
             guard case .publications(_, _, let publications) = message else { return [] }
             return publications.map {
                 String(decoding: (try? MessageBody(decoding: $0.body))?.payload ?? [], as: UTF8.self)
@@ -136,10 +136,10 @@ final class AdapterScene: Sendable {
     }
 
     /// The hub was notified that a room's positions are no longer valid.
-    var isReset: Bool { told.contains { if case .roomReset = $0 { true } else { false } } }
+    var isReset: Bool { hubMessages.contains { if case .roomReset = $0 { true } else { false } } }
 
     var outcomes: [String] {
-        told.compactMap { message in
+        hubMessages.compactMap { message in
             guard case .published(let token, let result) = message else { return nil }
             switch result {
             case .success(.appended(let at)): return "\(token.command) at \(at.offset)"

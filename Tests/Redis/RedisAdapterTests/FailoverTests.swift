@@ -48,7 +48,7 @@ struct FailoverTests {
     }
 
     private func positions(_ node: AdapterScene) -> [(at: Position, payload: String)] {
-        node.told.flatMap { message -> [(at: Position, payload: String)] in
+        node.hubMessages.flatMap { message -> [(at: Position, payload: String)] in
             guard case .publications(RoomName("r"), let epoch, let publications) = message else { return [] }
             return publications.map {
                 let payload = (try? MessageBody(decoding: $0.body))?.payload ?? []

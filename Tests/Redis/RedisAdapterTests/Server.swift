@@ -7,18 +7,18 @@ import Testing
 enum Server: String, CaseIterable, CustomTestStringConvertible {
     case redis = "redis-server"
     /// Real nodes of Vencejo, with their key partition in a log on disk.
-    case shim = "Vencejo"
+    case vencejo = "Vencejo"
 
     var testDescription: String { rawValue }
 
     /// The kinds that this machine can run.
-    static var here: [Server] { RedisProcess.isInstalled ? allCases : [.shim] }
+    static var here: [Server] { RedisProcess.isInstalled ? allCases : [.vencejo] }
 
     /// Creates a server without starting it.
     func make(password: String = "") throws -> RedisProcess {
         switch self {
         case .redis: try RedisProcess(port: FreePort.take(), password.isEmpty ? [] : ["--requirepass", password])
-        case .shim: try RedisProcess.shims(password: password, port: FreePort.take)[0]
+        case .vencejo: try RedisProcess.vencejoNodes(password: password, port: FreePort.take)[0]
         }
     }
 
@@ -51,8 +51,8 @@ enum Server: String, CaseIterable, CustomTestStringConvertible {
                 #expect(isLinked)
                 try await body([master, replica])
             }
-        case .shim:
-            let nodes = try RedisProcess.shims(3, port: FreePort.take)
+        case .vencejo:
+            let nodes = try RedisProcess.vencejoNodes(3, port: FreePort.take)
             try await Server.run(nodes) { try await body(nodes) }
         }
     }

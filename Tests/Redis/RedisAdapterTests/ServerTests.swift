@@ -145,7 +145,7 @@ import Testing
                 case .redis:
                     // The server has no persistence, so the room has a new history, and its subscribers are notified.
                     #expect(try await eventually { scene.isReset })
-                case .shim:
+                case .vencejo:
                     // A Vencejo node is durable, so the room continues where it left off.
                     try await scene.tell(publish("r", 5))
                     #expect(try await eventually { scene.outcomes.last == "5 at 2" && scene.payloads.last == "5" })
@@ -211,7 +211,7 @@ import Testing
                 #expect(try await eventually { scene.payloads == ["1", "2", "5"] })
 
                 let epoch = try #require(
-                    scene.told.lazy.compactMap { message -> UInt64? in
+                    scene.hubMessages.lazy.compactMap { message -> UInt64? in
                         guard case .publications(RoomName("r"), let epoch, _) = message else { return nil }
                         return epoch
                     }.first

@@ -22,22 +22,22 @@ import Testing
             scene.core.onSubscriber(.array([text(kind), text(name), .integer(1)]))
         }
         #expect(scene.core.link.phase == .restoring, "not before it is known which server this is")
-        scene.tellHistory()
+        scene.replyWithHistory()
         #expect(scene.core.link.phase == .up)
         for room in ["best:a", "ws_broadcast"] {
             scene.core.receive(.register(hub: 1, partition, RoomName(room), count: 1))
             scene.core.receive(.announce(partition, RoomName(room), body: body(#"{"x":1}"#)))
         }
-        #expect(payloads(scene.told()).isEmpty, "not before Redis delivers it")
+        #expect(payloads(scene.hubMessages()).isEmpty, "not before Redis delivers it")
         let published = scene.sent(.publisher).filter { !$0.contains("probe") }
         #expect(published == [#"PUBLISH chat_system:best:a {"x":1}"#, #"PUBLISH chat_system {"x":1}"#])
         scene.core.onSubscriber(
             .push([text("pmessage"), text("chat_system:*"), text("chat_system:best:a"), text(#"{"x":1}"#)])
         )
         scene.message("chat_system", #"{"y":2}"#)
-        #expect(payloads(scene.told()) == [#"{"x":1}"#, #"{"y":2}"#])
+        #expect(payloads(scene.hubMessages()) == [#"{"x":1}"#, #"{"y":2}"#])
         scene.message("chat_system:best:nobody", "1")
-        #expect(scene.told().isEmpty)
+        #expect(scene.hubMessages().isEmpty)
     }
 
     @Test("without Redis, messages are delivered locally until the link is restored")
@@ -45,28 +45,28 @@ import Testing
         let scene = Scene { $0.retryAttempts = 1 }
         scene.connect()
         scene.core.receive(.register(hub: 1, partition, RoomName("best:a"), count: 1))
-        _ = scene.told()
+        _ = scene.hubMessages()
         scene.core.onLinkLost("reset")
         #expect(scene.events() == [.lost("reset")])
         scene.core.receive(.announce(partition, RoomName("best:a"), body: body("1")))
-        #expect(scene.told().isEmpty, "it waits while the retries go on")
+        #expect(scene.hubMessages().isEmpty, "it waits while the retries go on")
         scene.step(60_000)
-        #expect(payloads(scene.told()) == ["1"], "but not for longer than a command may take")
+        #expect(payloads(scene.hubMessages()) == ["1"], "but not for longer than a command may take")
         scene.core.receive(.announce(partition, RoomName("best:a"), body: body("2")))
         scene.core.onLinkLost("refused")
         #expect(scene.core.link.isFallback)
         #expect(scene.events() == [.breaker(.open), .fallback("refused")])
         scene.core.receive(.announce(partition, RoomName("best:a"), body: body("3")))
-        #expect(payloads(scene.told()) == ["2", "3"])
+        #expect(payloads(scene.hubMessages()) == ["2", "3"])
         scene.step(60_000)
         scene.core.onConnected(readers: [1])
-        scene.tellHistory()
+        scene.replyWithHistory()
         scene.core.receive(.announce(partition, RoomName("best:a"), body: body("4")))
-        #expect(payloads(scene.told()) == ["4"], "not before every subscription is confirmed")
+        #expect(payloads(scene.hubMessages()) == ["4"], "not before every subscription is confirmed")
         scene.confirm()
         #expect(scene.events().contains(.recovered) && !scene.core.link.isFallback)
         scene.core.receive(.announce(partition, RoomName("best:a"), body: body("5")))
-        #expect(payloads(scene.told()).isEmpty)
+        #expect(payloads(scene.hubMessages()).isEmpty)
         #expect(scene.sent(.publisher).contains("PUBLISH chat_system:best:a 5"))
     }
 
@@ -76,11 +76,11 @@ import Testing
         scene.connect()
         scene.core.receive(.register(hub: 1, partition, RoomName("best:a"), count: 1))
         #expect(scene.sent(.subscriber) == ["SUBSCRIBE chat_system:best:a"])
-        #expect(scene.told().isEmpty)
+        #expect(scene.hubMessages().isEmpty)
         scene.core.onSubscriber(.push([text("subscribe"), text("chat_system:best:a"), .integer(2)]))
-        #expect(scene.told().count == 1)
+        #expect(scene.hubMessages().count == 1)
         scene.core.receive(.register(hub: 2, partition, RoomName("best:a"), count: 1))
-        #expect(scene.sent(.subscriber).isEmpty && scene.told().count == 1)
+        #expect(scene.sent(.subscriber).isEmpty && scene.hubMessages().count == 1)
         scene.core.receive(.unregister(hub: 1, partition, RoomName("best:a"), count: 1))
         #expect(scene.sent(.subscriber).isEmpty)
         scene.core.receive(.unregister(hub: 2, partition, RoomName("best:a"), count: 1))
@@ -134,7 +134,9 @@ import Testing
         scene.connect()
         scene.core.receive(.register(hub: 1, partition, RoomName("r"), count: 1))
         scene.open(epoch: 50, first: 3, next: 9)
-        guard case .registered(let name, let head, true, _)? = scene.told().first else { return #expect(Bool(false)) }
+        guard case .registered(let name, let head, true, _)? = scene.hubMessages().first else {
+            return #expect(Bool(false))
+        }
         #expect(name == RoomName("r") && head == RoomHead(epoch: 50, first: 3, next: 9))
         #expect(scene.sent(.reader(0)) == ["XREAD COUNT 256 BLOCK 5000 STREAMS chat_system:stream:r 50-7"])
         for number: UInt64 in 1...2 { scene.core.receive(publish("r", number)) }
@@ -143,7 +145,7 @@ import Testing
         #expect(commands[0] == "XADD chat_system:stream:r NOMKSTREAM MAXLEN = 5 50-* data 1 time 1000")
         scene.core.onReply(.publisher, text("50-8"))
         scene.core.onReply(.publisher, text("50-9"))
-        let outcomes = scene.told().compactMap { message -> PublishOutcome? in
+        let outcomes = scene.hubMessages().compactMap { message -> PublishOutcome? in
             guard case .published(_, .success(let outcome)) = message else { return nil }
             return outcome
         }
@@ -152,7 +154,7 @@ import Testing
             .reader(0),
             .map([text("chat_system:stream:r"), .array([scene.entry(50, 9, "1"), scene.entry(50, 10, "2")])])
         )
-        #expect(payloads(scene.told()) == ["1", "2"])
+        #expect(payloads(scene.hubMessages()) == ["1", "2"])
         #expect(scene.sent(.reader(0)) == ["XREAD COUNT 256 BLOCK 5000 STREAMS chat_system:stream:r 50-9"])
         // RESP2 uses pairs instead of a map. Null means that the read timed out.
         scene.core.onReply(.reader(0), .null)
@@ -160,7 +162,7 @@ import Testing
             .reader(0),
             .array([.array([text("chat_system:stream:r"), .array([scene.entry(50, 11, "3")])])])
         )
-        #expect(payloads(scene.told()) == ["3"])
+        #expect(payloads(scene.hubMessages()) == ["3"])
     }
 
     @Test("messages past their retention are trimmed while the room is in use")
@@ -218,11 +220,11 @@ import Testing
         scene.connect()
         scene.core.receive(.register(hub: 1, partition, RoomName("r"), count: 1))
         scene.open(epoch: 50, next: 1)
-        _ = scene.told()
+        _ = scene.hubMessages()
         let reason = "OOM command not allowed when used memory > 'maxmemory'."
         for number: UInt64 in 1...2 { scene.core.receive(publish("r", number)) }
         scene.core.onReply(.publisher, .error(reason))
-        guard case .published(_, .failure(let error))? = scene.told().last else { return #expect(Bool(false)) }
+        guard case .published(_, .failure(let error))? = scene.hubMessages().last else { return #expect(Bool(false)) }
         #expect(error == .refusedByRedis(reason) && scene.core.refusal == reason)
         scene.core.onReply(.publisher, text("50-0"))
         #expect(scene.core.refusal == nil)
@@ -266,7 +268,7 @@ import Testing
         scene.core.receive(publish("closed", 2))
         scene.core.onLinkLost("reset")
         func failures() -> [String] {
-            scene.told().compactMap { message in
+            scene.hubMessages().compactMap { message in
                 guard case .published(let token, .failure(let error)) = message else { return nil }
                 return "\(token.command) \(error)"
             }
@@ -285,12 +287,12 @@ import Testing
         scene.connect()
         scene.core.receive(.register(hub: 1, partition, RoomName("r"), count: 1))
         scene.open(epoch: 50, next: 4)
-        _ = scene.told()
+        _ = scene.hubMessages()
         scene.core.onLinkLost("reset")
         scene.connect()
         scene.step(600)
         scene.open(epoch: 50, first: 6, next: 9)
-        guard case .resumed(_, 50, let next)? = scene.told().first else { return #expect(Bool(false)) }
+        guard case .resumed(_, 50, let next)? = scene.hubMessages().first else { return #expect(Bool(false)) }
         #expect(next == 6)
         #expect(scene.sent(.reader(0)).last?.hasSuffix("50-4") == true)
     }
@@ -301,16 +303,16 @@ import Testing
         scene.connect()
         scene.core.receive(.register(hub: 1, partition, RoomName("r"), count: 1))
         scene.open(epoch: 50, next: 4)
-        _ = scene.told()
+        _ = scene.hubMessages()
         scene.core.onLinkLost("reset")
         scene.connect()
         scene.step(600)
         scene.open(epoch: 60, next: 3)
-        guard case .roomReset(RoomName("r"))? = scene.told().first else { return #expect(Bool(false)) }
+        guard case .roomReset(RoomName("r"))? = scene.hubMessages().first else { return #expect(Bool(false)) }
         scene.core.receive(.unregister(hub: 1, partition, RoomName("r"), count: 1))
         scene.core.receive(.register(hub: 1, partition, RoomName("r"), count: 1))
         scene.open(epoch: 60, next: 3)
-        guard case .registered(_, let head, _, _)? = scene.told().first else { return #expect(Bool(false)) }
+        guard case .registered(_, let head, _, _)? = scene.hubMessages().first else { return #expect(Bool(false)) }
         #expect(head.epoch == 60 && head.next == 3)
     }
 
@@ -345,10 +347,10 @@ import Testing
         #expect(scene.sent(.publisher) == ["SET chat_system:message:1:r:k 50-0 XX KEEPTTL"])
         scene.core.onReply(.publisher, text("50-1"))
         scene.core.onReply(.publisher, .simple("OK"))
-        _ = scene.told()
+        _ = scene.hubMessages()
         scene.core.receive(publish("r", 3, key: "k"))
         scene.core.onReply(.publisher, text("50-0"))
-        guard case .published(_, .success(.duplicate(let position)))? = scene.told().first else {
+        guard case .published(_, .success(.duplicate(let position)))? = scene.hubMessages().first else {
             return #expect(Bool(false))
         }
         #expect(position == Position(epoch: 50, offset: 1))
@@ -361,7 +363,7 @@ import Testing
             text("50-6"), .array([text("data"), text("1"), text("id"), text("k")]),
         ])
         scene.core.onPoolReply(search?.0 ?? 0, [.simple("OK"), .array([found]), .integer(299_000)])
-        guard case .published(_, .success(.duplicate(let other)))? = scene.told().first else {
+        guard case .published(_, .success(.duplicate(let other)))? = scene.hubMessages().first else {
             return #expect(Bool(false))
         }
         #expect(other.offset == 7)
@@ -387,10 +389,10 @@ import Testing
         }
         begin()
         answer([], left: 299_900)
-        #expect(scene.sent(.publisher).isEmpty && scene.told().isEmpty)
+        #expect(scene.sent(.publisher).isEmpty && scene.hubMessages().isEmpty)
         scene.step(100)
         answer([.array([text("50-6"), .array([text("data"), text("1"), text("id"), text("k")])])], left: 299_800)
-        guard case .published(_, .success(.duplicate(let position)))? = scene.told().first else {
+        guard case .published(_, .success(.duplicate(let position)))? = scene.hubMessages().first else {
             return #expect(Bool(false))
         }
         #expect(position.offset == 7)
@@ -449,7 +451,7 @@ import Testing
         scene.core.onReply(.writer, text("50-0"))
         scene.core.onReply(.writer, .integer(1))
         #expect(commands() == ["WAIT"])
-        #expect(scene.told().count == 1, "the first WAIT says nothing of the second message")
+        #expect(scene.hubMessages().count == 1, "the first WAIT says nothing of the second message")
     }
 
     @Test("the reply to an idempotency check is not applied to an append that was requeued ahead of it")
@@ -459,10 +461,10 @@ import Testing
         scene.core.receive(publish("r", 1))
         scene.core.receive(publish("r", 2, key: "k"))
         scene.open(epoch: 50, next: 1)
-        _ = (scene.sent(.publisher), scene.told())
+        _ = (scene.sent(.publisher), scene.hubMessages())
         scene.core.onReply(.publisher, .error("ERR The ID specified in XADD is equal or smaller than the target"))
         scene.core.onReply(.publisher, text("50-0"))
-        #expect(scene.told().isEmpty, "the first message is not a duplicate")
+        #expect(scene.hubMessages().isEmpty, "the first message is not a duplicate")
         scene.open(epoch: 90, next: 1)
         #expect(scene.sent(.publisher).map { String($0.prefix(4)) } == ["XADD", "SET "])
     }
@@ -496,7 +498,7 @@ import Testing
         _ = scene.pooled()
         scene.step(5000)
         scene.core.onConnected(readers: [78])
-        scene.tellHistory()
+        scene.replyWithHistory()
         scene.confirm()
         scene.open(epoch: 50, next: 1)
         let sent = scene.sent(.publisher).filter { $0.contains("stream:r") || $0.contains("message") }
@@ -515,14 +517,14 @@ import Testing
         #expect(scene.sent(.writer).map { String($0.prefix(8)) } == ["XADD cha", "XADD cha", "WAIT 1 1"])
         scene.core.onReply(.writer, text("50-0"))
         scene.core.onReply(.writer, text("50-1"))
-        #expect(scene.told().isEmpty)
+        #expect(scene.hubMessages().isEmpty)
         scene.core.onReply(.writer, .integer(1))
-        #expect(scene.told().count == 2)
+        #expect(scene.hubMessages().count == 2)
         scene.core.receive(publish("r", 3))
         scene.core.settle()
         scene.core.onReply(.writer, text("50-2"))
         scene.core.onReply(.writer, .integer(0))
-        guard case .published(_, .failure(.timeout))? = scene.told().first else { return #expect(Bool(false)) }
+        guard case .published(_, .failure(.timeout))? = scene.hubMessages().first else { return #expect(Bool(false)) }
     }
 
     @Test("during the fallback, a known room can be joined at the last position read")
@@ -532,12 +534,12 @@ import Testing
         scene.core.receive(.register(hub: 1, partition, RoomName("r"), count: 1))
         scene.open(epoch: 50, next: 4)
         scene.core.onLinkLost("reset")
-        _ = scene.told()
+        _ = scene.hubMessages()
         scene.core.receive(.register(hub: 2, partition, RoomName("r"), count: 1))
-        guard case .registered(_, let head, _, _)? = scene.told().first else { return #expect(Bool(false)) }
+        guard case .registered(_, let head, _, _)? = scene.hubMessages().first else { return #expect(Bool(false)) }
         #expect(head.epoch == 50 && head.next == 4)
         scene.core.receive(.register(hub: 1, partition, RoomName("unknown"), count: 1))
-        #expect(scene.told().isEmpty, "it may hold what a subscriber has not seen")
+        #expect(scene.hubMessages().isEmpty, "it may hold what a subscriber has not seen")
     }
 
     @Test("a publish that finds the server busy with a script is sent again, in order, and so is an append")
@@ -551,7 +553,7 @@ import Testing
         scene.open(epoch: 50, next: 1)
         #expect(scene.sent(.publisher).count == 4)
         for _ in 1...4 { scene.core.onReply(.publisher, .error("BUSY Redis is busy running a script.")) }
-        #expect(scene.sent(.publisher).isEmpty && scene.told().isEmpty, "not immediately")
+        #expect(scene.sent(.publisher).isEmpty && scene.hubMessages().isEmpty, "not immediately")
         scene.step(60)
         #expect(
             scene.sent(.publisher).filter { $0.hasPrefix("PUBLISH chat_system:") }.map { String($0.suffix(1)) } == [
@@ -570,7 +572,7 @@ import Testing
         scene.core.receive(.register(hub: 1, partition, RoomName("best:a"), count: 1))
         scene.step(60_000)
         scene.core.onConnected(readers: [77])
-        scene.tellHistory()
+        scene.replyWithHistory()
         #expect(scene.sent(.subscriber).count == 2)
         for name in ["chat_system~probe~n1", "chat_system"] {
             scene.core.onSubscriber(.push([text("subscribe"), text(name), .integer(1)]))

@@ -75,7 +75,7 @@ private func check(_ holds: Bool, _ comment: Comment? = nil, at location: Source
     }
 
     @Test("a new master is tried immediately, however long the backoff was")
-    func hurry() {
+    func retryNow() {
         var link = LinkState(retries: 1, base: .milliseconds(100), ceiling: .seconds(600), seed: 5)
         var now = Instant.zero
         for _ in 0..<12 {
@@ -83,7 +83,7 @@ private func check(_ holds: Bool, _ comment: Comment? = nil, at location: Source
             link.failed(at: now, "refused")
         }
         check(!link.begin(at: now + .seconds(60)))
-        link.hurry(at: now)
+        link.retryNow(at: now)
         check(link.begin(at: now))
         link.failed(at: now, "refused")
         check(link.begin(at: now + .milliseconds(100)), "pauses begin small again")
@@ -108,10 +108,10 @@ private func check(_ holds: Bool, _ comment: Comment? = nil, at location: Source
     }
 }
 
-@Suite struct SubscriptionTableTests {
+@Suite struct SubscriptionRegistryTests {
     @Test("after a reconnect, all subscriptions are restored in batches, and counted when confirmed")
     func restore() {
-        var table = SubscriptionTable()
+        var table = SubscriptionRegistry()
         #expect(table.isComplete)
         for number in 0..<1000 { check(table.want(.channel, Array("c\(number)".utf8)) != nil) }
         check(table.want(.channel, Array("c1".utf8)) == nil)
@@ -273,8 +273,8 @@ private func check(_ holds: Bool, _ comment: Comment? = nil, at location: Source
             while let next = queue.next() { sent += texts([next]) }
             #expect(sent == ["a", "b", "c", "d"] && queue.waitingCount == 1, "the window")
             queue.answered()
-            queue.heard(channel: Array("c".utf8), payload: Array("b".utf8))
-            queue.heard(channel: Array("c".utf8), payload: Array("foreign".utf8))
+            queue.received(channel: Array("c".utf8), payload: Array("b".utf8))
+            queue.received(channel: Array("c".utf8), payload: Array("foreign".utf8))
             let local = queue.lost(retry: retry)
             #expect(texts(local) == (retry ? [] : ["c", "d"]))
             var again: [String] = []

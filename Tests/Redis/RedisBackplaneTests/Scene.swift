@@ -50,7 +50,7 @@ final class Scene {
         }
     }
 
-    func told() -> [HubMessage] {
+    func hubMessages() -> [HubMessage] {
         take()
         return extract { directive in
             guard case .hub(_, let message) = directive else { return nil }
@@ -88,7 +88,7 @@ final class Scene {
     func connect() {
         step(60_000)
         core.onConnected(readers: [77])
-        tellHistory()
+        replyWithHistory()
         confirm()
         _ = events()
         for (id, _) in pooled() { core.onPoolReply(id, nil) }
@@ -96,7 +96,7 @@ final class Scene {
     }
 
     /// Replies to the initial queries about the server's history.
-    func tellHistory() {
+    func replyWithHistory() {
         for command in sent(.publisher) {
             let section = ["INFO server": "run_id:1", "INFO replication": "role:master\r\nmaster_replid:h"][command]
             core.onReply(.publisher, text(section ?? "yes"))

@@ -20,7 +20,7 @@ extension CommandContext {
             write(user)
         case "setuser": setUser(arguments)
         case "deluser": deleteUsers(Array(arguments.dropFirst(2)))
-        case "dryrun": tryCommand(arguments)
+        case "dryrun": dryRun(arguments)
         case "genpass": makePassword(arguments)
         case "log": showAccessLog(arguments)
         case "cat": showCategories(arguments)
@@ -111,15 +111,16 @@ extension CommandContext {
 
     // MARK: Queries
 
-    private func tryCommand(_ arguments: [[UInt8]]) {
+    private func dryRun(_ arguments: [[UInt8]]) {
         func shown(_ word: [UInt8]) -> String { String(decoding: word.prefix(128), as: UTF8.self) }
         guard let user = shard.users[arguments[2]] else { return fail("ERR User '\(shown(arguments[2]))' not found") }
         let call = Array(arguments.dropFirst(3))
-        let row = call[0].withUnsafeBytes { table.find($0) }
+        let row = call[0].withUnsafeBytes { registry.find($0) }
         guard let row,
-            table.commands[row].subcommands.isEmpty || call.count > 1 && table.commands[row].subcommand(call[1]) != nil
+            registry.commands[row].subcommands.isEmpty
+                || call.count > 1 && registry.commands[row].subcommand(call[1]) != nil
         else { return fail("ERR Command '\(shown(call[0]))' not found") }
-        let (command, number) = table.ruled(row, call.count > 1 ? call[1] : [])
+        let (command, number) = registry.aclSubject(row, call.count > 1 ? call[1] : [])
         guard command.accepts(argumentCount: call.count) else {
             return fail("ERR wrong number of arguments for '\(command.name)' command")
         }
@@ -127,8 +128,8 @@ extension CommandContext {
         switch user.refusal(number, command, call) {
         case nil: reply.ok()
         case .command: reply.bulk("\(who) run the '\(command.name)' command")
-        case .key(let place): reply.bulk("\(who) access the '\(shown(call[place]))' key")
-        case .channel(let place): reply.bulk("\(who) access the '\(shown(call[place]))' channel")
+        case .key(let index): reply.bulk("\(who) access the '\(shown(call[index]))' key")
+        case .channel(let index): reply.bulk("\(who) access the '\(shown(call[index]))' channel")
         }
     }
 
@@ -196,9 +197,9 @@ extension CommandContext {
         guard let category = Command.Categories(word: word(arguments[2])) else {
             return fail("ERR Unknown category '\(String(decoding: arguments[2].prefix(128), as: UTF8.self))'")
         }
-        let names = table.catalog.names(in: category).filter { name in
+        let names = registry.catalog.names(in: category).filter { name in
             let command = Array(name.utf8.prefix { $0 != UInt8(ascii: "|") })
-            return command.withUnsafeBytes { table.find($0) }.map(listenerRole.shows) == true
+            return command.withUnsafeBytes { registry.find($0) }.map(listenerRole.shows) == true
         }
         reply.array(names.count)
         for name in names { reply.bulk(name) }

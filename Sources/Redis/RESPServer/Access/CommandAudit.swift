@@ -37,7 +37,7 @@ package struct CommandAudit: Sendable {
 
     var watchesKeys: Bool { !keyPrefixes.isEmpty }
 
-    func note(_ command: Command, _ arguments: [[UInt8]], by client: ClientFacts) {
+    func note(_ command: Command, _ arguments: [[UInt8]], by client: RESPClientState) {
         var words = command.name.split(separator: "|").map(String.init)
         // The command registry does not list SENTINEL's subcommands.
         if words == ["sentinel"], arguments.count > 1 { words.append(text(arguments[1]).lowercased()) }
@@ -55,7 +55,7 @@ package struct CommandAudit: Sendable {
         }
     }
 
-    func note(_ flush: ScriptFlush, by client: ClientFacts) {
+    func note(_ flush: ScriptFlush, by client: RESPClientState) {
         var record = record(.flush, flush.command, client)
         record.isFromScript = true
         write(record)
@@ -70,7 +70,7 @@ package struct CommandAudit: Sendable {
         }
     }
 
-    private func record(_ kind: Record.Kind, _ what: String, _ client: ClientFacts) -> Record {
+    private func record(_ kind: Record.Kind, _ what: String, _ client: RESPClientState) -> Record {
         Record(kind: kind, what: what, user: text(client.user.name), address: client.address)
     }
 

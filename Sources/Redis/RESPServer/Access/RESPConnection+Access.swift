@@ -13,7 +13,7 @@ extension RESPConnection {
         // Hashed for unknown users too, so that timing does not reveal which names exist.
         let digest = shard.node.actions.digest(password)
         guard let found = shard.users[name], found.accepts(digest) else {
-            note(.auth, commandInHand.arguments.first ?? [], user: name)
+            note(.auth, currentCommand.arguments.first ?? [], user: name)
             return false
         }
         client.logIn(as: found)
@@ -22,7 +22,7 @@ extension RESPConnection {
 
     /// Called when users have changed. Disconnects the client if its user was removed, or may no longer use a channel
     /// that it is subscribed to.
-    func follow(_ users: UserTable) {
+    func follow(_ users: UserRegistry) {
         // A client that changes users gets its reply first.
         if case .users = pipeline.awaited { return }
         guard let changed = users[user.name] else { return close() }
@@ -33,7 +33,7 @@ extension RESPConnection {
 
     // MARK: Changing users
 
-    typealias UserChange = (UserTable) throws(RedisUser.RuleRefusal) -> [RESPUserChange]
+    typealias UserChange = (UserRegistry) throws(RedisUser.RuleRefusal) -> [RESPUserChange]
 
     /// Changes users across the cluster. `change` computes the changes, and is called again after a concurrent update.
     /// `done` receives the number of changed users.
@@ -82,10 +82,10 @@ extension RESPConnection {
     }
 
     @inline(__always)
-    func isAudited(_ row: Int) -> Bool { shard.auditsKeys || table.rows[row].traits.contains(.audited) }
+    func isAudited(_ row: Int) -> Bool { shard.auditsKeys || registry.rows[row].traits.contains(.audited) }
 
     func audit(_ row: Int, _ arguments: [[UInt8]]) {
-        let command = table.commands[row]
+        let command = registry.commands[row]
         let subcommand = command.subcommands.isEmpty || arguments.count < 2 ? nil : command.subcommand(arguments[1])
         shard.node.actions.commandAudit?.note(subcommand ?? command, arguments, by: client)
     }
@@ -94,14 +94,14 @@ extension RESPConnection {
 
     func mayCall(_ row: Int, _ arguments: [[UInt8]]) -> Bool {
         if user.allowsEverything { return true }
-        let (command, number) = table.ruled(row, arguments.count > 1 ? arguments[1] : [])
+        let (command, number) = registry.aclSubject(row, arguments.count > 1 ? arguments[1] : [])
         return user.refusal(number, command, arguments) == nil && sortRefusal(command, number, arguments) == nil
     }
 
     /// Returns why the user may not run a command, or nil, and records a refusal for ACL LOG. `row` is the command's,
     /// not a subcommand's.
-    func refusalOfUser(_ row: Int, _ arguments: [[UInt8]]) -> String? {
-        let (command, number) = table.ruled(row, arguments.count > 1 ? arguments[1] : [])
+    func permissionError(_ row: Int, _ arguments: [[UInt8]]) -> String? {
+        let (command, number) = registry.aclSubject(row, arguments.count > 1 ? arguments[1] : [])
         guard let refusal = user.refusal(number, command, arguments) else {
             return sortRefusal(command, number, arguments)
         }
@@ -110,11 +110,11 @@ extension RESPConnection {
         case .command:
             note(.command, Array(command.name.utf8))
             return "\(who) run the '\(command.name)' command"
-        case .key(let place):
-            note(.key, arguments[place])
+        case .key(let index):
+            note(.key, arguments[index])
             return "\(who) access one of the keys used as arguments"
-        case .channel(let place):
-            note(.channel, arguments[place])
+        case .channel(let index):
+            note(.channel, arguments[index])
             return "\(who) access one of the channels used as arguments"
         }
     }
@@ -128,7 +128,7 @@ extension RESPConnection {
 
     /// Prepends the script rules if the command runs a script.
     func withScriptRules(_ row: Int, _ arguments: [[UInt8]]) -> [[UInt8]] {
-        table.rows[row].traits.contains(.script) ? scriptRules(needsLimits: true).arguments + arguments : arguments
+        registry.rows[row].traits.contains(.script) ? scriptRules(needsLimits: true).arguments + arguments : arguments
     }
 
     /// The user's permissions, the channels' message size limits and, if a client is running MONITOR, a request to
@@ -162,13 +162,13 @@ extension RESPConnection {
 
     /// Neither keys nor unknown user names are logged: keys often contain session ids, and an unknown name may be a
     /// password typed into the wrong field.
-    private func tell(_ reason: AccessLog.Entry.Reason, _ object: [UInt8], user name: [UInt8]?) {
+    private func logRefusal(_ reason: AccessLog.Entry.Reason, _ object: [UInt8], user name: [UInt8]?) {
         switch reason {
         case .auth:
             shard.note(.credentials) {
                 guard let name, let known = shard.users[name] else { return "\(client.address): no such user" }
-                return
-                    "\(client.address): wrong password for the user \(RESPConnection.shown(known.name)), or it is disabled"
+                let quoted = RESPConnection.shown(known.name)
+                return "\(client.address): wrong password for the user \(quoted), or it is disabled"
             }
         case .command: note(.permission, "no permission to run \(RESPConnection.shown(object))")
         case .key, .channel: note(.permission, "no permission for a \(reason) (see ACL LOG)")
@@ -181,7 +181,7 @@ extension RESPConnection {
         user name: [UInt8]? = nil,
         in context: AccessLog.Entry.Context? = nil
     ) {
-        tell(reason, object, user: name)
+        logRefusal(reason, object, user: name)
         shard.node.noteRefusal(
             AccessLog.Entry(
                 reason: reason,

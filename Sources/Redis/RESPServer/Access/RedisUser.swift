@@ -234,7 +234,7 @@ extension RedisUser {
 }
 
 /// The users of the cluster, by name.
-package struct UserTable: Sendable {
+package struct UserRegistry: Sendable {
     private var users: [[UInt8]: RedisUser]
     /// The revision of the cluster's user list that this reflects.
     private(set) var revision: UInt64 = 0

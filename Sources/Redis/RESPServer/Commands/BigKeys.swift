@@ -65,7 +65,7 @@ struct BigKeys {
 extension RESPEdge {
     /// Records the keys of the batch's single-key commands that produced these large replies.
     func noteBigKeys(in batch: Batch, _ replies: [BigKeys.Reply], database: Int, microseconds: UInt64) {
-        let large = replies.filter { table.rows[Int(batch.rows[$0.index])].hasOneKey }
+        let large = replies.filter { registry.rows[Int(batch.rows[$0.index])].hasOneKey }
         guard !large.isEmpty else { return }
         let calls = batch.calls
         guard calls.count == batch.rows.count else { return assertionFailure("a batch built by this node must decode") }
@@ -94,7 +94,7 @@ extension CommandContext {
             return "No big key was read on this node. The limits are big-key-bytes and big-key-elements (CONFIG).\n"
         }
         let lines = entries.map { entry in
-            let command = table.commands[entry.row]
+            let command = registry.commands[entry.row]
             let elements = entry.elements > 0 ? " in \(entry.elements) elements" : ""
             return """
                  * \(RESPConnection.quoted(entry.key)) in database \(entry.database): \(command.name.uppercased()) \
@@ -110,7 +110,7 @@ extension CommandContext {
     /// Key names often contain session ids, so a user only sees the keys that it may read.
     private func maySee(_ entry: BigKeys.Entry) -> Bool {
         if user.allowsEverything { return true }
-        let (command, number) = table.ruled(entry.row, [])
+        let (command, number) = registry.aclSubject(entry.row, [])
         var call = [Array(command.name.utf8), entry.key]
         // SET only reads with this option.
         if command.name == "set" { call += [[], Array("get".utf8)] }

@@ -20,7 +20,7 @@ extension RESPConnection {
         case "pause": pauseClients(arguments)
         case "unpause":
             shard.node.pause(nil, at: shard.now)
-            acknowledgeWhenShardsKnow()
+            acknowledgeOncePropagated()
         case "caching": acknowledge(tracking.choose(word(arguments[2])))
         case "tracking": setTracking(arguments)
         case "trackinginfo": trackingInfo()
@@ -74,19 +74,19 @@ extension RESPConnection {
         if client.has(.noEvict) { flags += "e" }
         if client.has(.noTouch) { flags += "T" }
         if flags.isEmpty { flags = "N" }
-        var command = client.lastCommand.map { table.commands[$0].name } ?? "NULL"
+        var command = client.lastCommand.map { registry.commands[$0].name } ?? "NULL"
         if !client.lastSubcommand.isEmpty { command += "|" + client.lastSubcommand }
         let age = (shard.now - client.created).nanoseconds / 1_000_000_000
-        let idle = (shard.now - client.lastHeard).nanoseconds / 1_000_000_000
+        let idle = (shard.now - client.lastActivity).nanoseconds / 1_000_000_000
         func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8.self) }
         // `qbuf` includes the current command, as in Redis: 26 bytes for the shortest `CLIENT LIST`.
         return """
             id=\(id) addr=\(client.address) laddr=\(localAddress) fd=\(session.slot) name=\(text(client.name)) \
             age=\(age) idle=\(idle) flags=\(flags) db=\(client.database) sub=\(subscriptions.count(of: .channel)) \
             psub=\(subscriptions.count(of: .pattern)) ssub=\(subscriptions.count(of: .shard)) \
-            multi=\(transaction.isOpen ? transaction.queue.count : -1) qbuf=\(inputInHand) qbuf-free=0 \
-            argv-mem=\(inputInHand) multi-mem=\(transaction.bytes) rbs=0 rbp=0 obl=0 oll=0 \
-            omem=\(output.bytes.count) tot-mem=\(output.bytes.capacity + inputInHand + 1024) events=r cmd=\(command) \
+            multi=\(transaction.isOpen ? transaction.queue.count : -1) qbuf=\(inputBytes) qbuf-free=0 \
+            argv-mem=\(inputBytes) multi-mem=\(transaction.bytes) rbs=0 rbp=0 obl=0 oll=0 \
+            omem=\(output.bytes.count) tot-mem=\(output.bytes.capacity + inputBytes + 1024) events=r cmd=\(command) \
             user=\(text(client.user.name)) redir=\(tracking.redirectedClient) resp=\(version) \
             lib-name=\(text(client.libraryName)) lib-ver=\(text(client.libraryVersion))
             """
@@ -94,8 +94,8 @@ extension RESPConnection {
 
     private var localAddress: String { "\(listenerRole.listener.address):\(listenerRole.listener.port)" }
 
-    private var inputInHand: Int {
-        let arguments = commandInHand.arguments
+    private var inputBytes: Int {
+        let arguments = currentCommand.arguments
         guard !arguments.isEmpty else { return 0 }
         return arguments.reduce(4) { $0 + $1.count + 5 + String($1.count).utf8.count }
     }
@@ -148,7 +148,7 @@ extension RESPConnection {
     // MARK: KILL
 
     /// The clients that CLIENT KILL selects.
-    private struct Victims: Sendable {
+    private struct KillFilter: Sendable {
         var id: UInt64?
         var type: String?
         var address: String?
@@ -158,20 +158,20 @@ extension RESPConnection {
     }
 
     private func clientKill(_ arguments: [[UInt8]]) {
-        var victims = Victims()
+        var filter = KillFilter()
         let isOld = arguments.count == 3
         if isOld {
-            victims.address = String(decoding: arguments[2], as: UTF8.self)
-            victims.skipsMe = false
-        } else if let error = readVictims(arguments, &victims) {
+            filter.address = String(decoding: arguments[2], as: UTF8.self)
+            filter.skipsMe = false
+        } else if let error = parseKillFilter(arguments, &filter) {
             return fail(error)
         }
         let me = id
-        let wanted = victims
+        let wanted = filter
         askShards { shard in
             var killed = 0
             var tickets: [KeyTicket] = []
-            for client in shard.orderedClients where client.isMeant(wanted) {
+            for client in shard.orderedClients where client.matches(wanted) {
                 if client.id == me {
                     if wanted.skipsMe { continue }
                 } else {
@@ -191,7 +191,7 @@ extension RESPConnection {
                     self.reply.integer(killed)
                 }
                 // This connection gets its reply before it closes.
-                if !wanted.skipsMe, self.isMeant(wanted) {
+                if !wanted.skipsMe, self.matches(wanted) {
                     self.flushReply()
                     self.finish()
                 }
@@ -200,16 +200,16 @@ extension RESPConnection {
         }
     }
 
-    private func isMeant(_ victims: Victims) -> Bool {
-        if let id = victims.id, id != self.id { return false }
-        if let type = victims.type, type != kind { return false }
-        if let user = victims.user, user != client.user.name { return false }
-        if let address = victims.address, address != client.address { return false }
-        if let local = victims.localAddress, local != localAddress { return false }
+    private func matches(_ filter: KillFilter) -> Bool {
+        if let id = filter.id, id != self.id { return false }
+        if let type = filter.type, type != kind { return false }
+        if let user = filter.user, user != client.user.name { return false }
+        if let address = filter.address, address != client.address { return false }
+        if let local = filter.localAddress, local != localAddress { return false }
         return true
     }
 
-    private func readVictims(_ arguments: [[UInt8]], _ victims: inout Victims) -> String? {
+    private func parseKillFilter(_ arguments: [[UInt8]], _ filter: inout KillFilter) -> String? {
         var index = 2
         while index < arguments.count {
             guard index + 1 < arguments.count else { return "ERR syntax error" }
@@ -220,19 +220,19 @@ extension RESPConnection {
                 guard let number = Decimal.integer(value), number > 0 else {
                     return "ERR client-id should be greater than 0"
                 }
-                victims.id = UInt64(number)
+                filter.id = UInt64(number)
             case "type":
                 guard let type = RESPConnection.clientType(value) else { return "ERR Unknown client type '\(text)'" }
-                victims.type = type
-            case "addr": victims.address = text
-            case "laddr": victims.localAddress = text
+                filter.type = type
+            case "addr": filter.address = text
+            case "laddr": filter.localAddress = text
             case "user":
                 guard shard.users[value] != nil else { return "ERR No such user '\(text)'" }
-                victims.user = value
+                filter.user = value
             case "skipme":
                 switch text.lowercased() {
-                case "yes": victims.skipsMe = true
-                case "no": victims.skipsMe = false
+                case "yes": filter.skipsMe = true
+                case "no": filter.skipsMe = false
                 default: return "ERR syntax error"
                 }
             default: return "ERR syntax error"
@@ -321,6 +321,6 @@ extension RESPConnection {
         guard milliseconds >= 0 else { return fail("ERR timeout is negative") }
         let interval = Interval.milliseconds(UInt64(min(milliseconds, 1 << 40)))
         shard.node.pause(RESPNode.Pause(until: shard.now + interval, isAll: isAll), at: shard.now)
-        acknowledgeWhenShardsKnow()
+        acknowledgeOncePropagated()
     }
 }

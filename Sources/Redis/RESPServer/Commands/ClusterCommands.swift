@@ -18,7 +18,7 @@ extension CommandContext {
         case "myid": reply.bulk(topology.node(topology.me)?.id ?? "")
         case "links": reply.array(0)
         case "keyslot": reply.integer(HashSlot.slot(of: arguments[2]))
-        case "countkeysinslot", "getkeysinslot": slotQuestion(arguments)
+        case "countkeysinslot", "getkeysinslot": querySlot(arguments)
         case "failover": clusterFailover(arguments, topology)
         default:
             help(
@@ -139,7 +139,7 @@ extension CommandContext {
         return rows.map { "\($0.0):\($0.1)\r\n" }.joined()
     }
 
-    private func slotQuestion(_ arguments: [[UInt8]]) {
+    private func querySlot(_ arguments: [[UInt8]]) {
         guard let slot = Decimal.integer(arguments[2]), slot >= 0, slot < Int64(HashSlot.count) else {
             return fail("ERR Invalid or out of range slot")
         }

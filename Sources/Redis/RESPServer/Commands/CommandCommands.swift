@@ -8,7 +8,7 @@ extension CommandContext {
         guard arguments.count > 1 else {
             let all = visibleRows
             reply.array(all.count)
-            for row in all { describe(table.commands[row]) }
+            for row in all { describe(registry.commands[row]) }
             return
         }
         switch subcommand {
@@ -38,11 +38,11 @@ extension CommandContext {
     }
 
     private var visibleRows: [Int] {
-        table.commands.indices.filter { table.isCommand($0) && listenerRole.shows($0) }
+        registry.commands.indices.filter { registry.isCommand($0) && listenerRole.shows($0) }
     }
 
     private func row(_ name: [UInt8]) -> Int? {
-        guard let row = name.withUnsafeBytes({ table.find($0) }), listenerRole.shows(row) else {
+        guard let row = name.withUnsafeBytes({ registry.find($0) }), listenerRole.shows(row) else {
             return nil
         }
         return row
@@ -52,16 +52,16 @@ extension CommandContext {
         if names.isEmpty {
             let all = visibleRows
             reply.array(all.count)
-            for row in all { describe(table.commands[row]) }
+            for row in all { describe(registry.commands[row]) }
             return
         }
         reply.array(names.count)
         for name in names {
             let parts = name.split(separator: UInt8(ascii: "|"), omittingEmptySubsequences: false)
             if parts.count == 1, let row = row(name) {
-                describe(table.commands[row])
+                describe(registry.commands[row])
             } else if parts.count == 2, let row = row(Array(parts[0])),
-                let subcommand = table.commands[row].subcommand(Array(parts[1]))
+                let subcommand = registry.commands[row].subcommand(Array(parts[1]))
             {
                 describe(subcommand)
             } else {
@@ -151,7 +151,7 @@ extension CommandContext {
         let rows = names.isEmpty ? visibleRows : names.compactMap { row($0) }
         reply.map(rows.count)
         for row in rows {
-            let command = table.commands[row]
+            let command = registry.commands[row]
             reply.bulk(command.name)
             reply.map(command.subcommands.isEmpty ? 3 : 4)
             document(command)
@@ -191,7 +191,7 @@ extension CommandContext {
             default: return fail("ERR syntax error")
             }
         }
-        let names = visibleRows.map { table.commands[$0] }.flatMap { [$0] + $0.subcommands }.filter(isIncluded)
+        let names = visibleRows.map { registry.commands[$0] }.flatMap { [$0] + $0.subcommands }.filter(isIncluded)
             .map(\.name)
         reply.array(names.count)
         for name in names { reply.bulk(name) }
@@ -201,7 +201,7 @@ extension CommandContext {
 
     private func commandKeys(_ arguments: [[UInt8]], withFlags: Bool) {
         guard let row = row(arguments[0]) else { return fail("ERR Invalid command specified") }
-        let command = table.commands[row]
+        let command = registry.commands[row]
         let called = arguments.count > 1 ? command.subcommand(arguments[1]) ?? command : command
         guard !called.keys.isEmpty, !called.keys.contains(where: { $0.flags.contains(.notKey) }) else {
             return fail("ERR The command has no key arguments")

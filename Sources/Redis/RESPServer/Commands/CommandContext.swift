@@ -15,7 +15,7 @@ struct CommandContext {
 
     var shard: RESPEdge { connection.shard }
     var settings: RESPSettings { shard.settings }
-    var table: CommandRegistry { shard.table }
+    var registry: CommandRegistry { shard.registry }
     var listenerRole: ListenerRole { connection.listenerRole }
     var user: RedisUser { connection.client.user }
     /// In lower case.
@@ -43,12 +43,12 @@ struct CommandContext {
 
     /// Keeps only the first arguments of the command for SLOWLOG.
     func redact(after count: Int) {
-        let shown = connection.commandInHand.arguments.prefix(count)
-        connection.commandInHand.arguments = shown + [Array("(redacted)".utf8)]
+        let shown = connection.currentCommand.arguments.prefix(count)
+        connection.currentCommand.arguments = shown + [Array("(redacted)".utf8)]
     }
 
     /// Returns why the user may not make another call, or nil.
-    func refusalOfUser(_ row: Int, _ arguments: [[UInt8]]) -> String? { connection.refusalOfUser(row, arguments) }
+    func permissionError(_ row: Int, _ arguments: [[UInt8]]) -> String? { connection.permissionError(row, arguments) }
 
     // MARK: Queries
 
@@ -74,7 +74,7 @@ struct CommandContext {
     }
 
     /// Answers with OK when the command's change has reached all shards of the node.
-    func acknowledgeWhenShardsKnow() { connection.acknowledgeWhenShardsKnow() }
+    func acknowledgeOncePropagated() { connection.acknowledgeOncePropagated() }
 
     /// Asks the cluster about channels. The command is completed after `write`.
     func askChannels(_ query: ChannelQuery, _ write: @escaping (ChannelReply) -> Void) {

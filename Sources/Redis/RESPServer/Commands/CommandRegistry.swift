@@ -70,7 +70,7 @@ final class CommandRegistry: Sendable {
     private let subrows: [Int: Range<Int>]
     /// An open-addressing hash table from lowercase name to row, with -1 for an empty bucket. Its size is a power of
     /// two.
-    private let places: [Int32]
+    private let buckets: [Int32]
 
     static let all = CommandRegistry()
 
@@ -89,11 +89,11 @@ final class CommandRegistry: Sendable {
         var rows: ContiguousArray<Row> = []
         var handlers: [ServerCommand.Handler?] = []
         var subrows: [Int: Range<Int>] = [:]
-        var places = [Int32](repeating: -1, count: 1024)
+        var buckets = [Int32](repeating: -1, count: 1024)
         for (command, own) in records {
-            var place = Array(command.name.utf8).withUnsafeBytes { CommandRegistry.hash($0) } & 1023
-            while places[place] >= 0 { place = (place + 1) & 1023 }
-            places[place] = Int32(commands.count)
+            var bucket = Array(command.name.utf8).withUnsafeBytes { CommandRegistry.hash($0) } & 1023
+            while buckets[bucket] >= 0 { bucket = (bucket + 1) & 1023 }
+            buckets[bucket] = Int32(commands.count)
             let container = commands.count
             commands.append(command)
             rows.append(Row(command, own))
@@ -110,7 +110,7 @@ final class CommandRegistry: Sendable {
         self.rows = rows
         self.handlers = handlers
         self.subrows = subrows
-        self.places = places
+        self.buckets = buckets
         // Rules may name commands that only Redis has, such as `-debug`.
         let catalog = CommandCatalog(
             commands.filter { !$0.name.contains("|") },
@@ -121,7 +121,7 @@ final class CommandRegistry: Sendable {
     }
 
     /// Returns the command or subcommand that ACL rules apply to, and its number in the catalog.
-    func ruled(_ row: Int, _ subcommand: @autoclosure () -> [UInt8]) -> (command: Command, number: Int) {
+    func aclSubject(_ row: Int, _ subcommand: @autoclosure () -> [UInt8]) -> (command: Command, number: Int) {
         let command = commands[row]
         guard !command.subcommands.isEmpty, let found = command.subcommand(subcommand()),
             let number = catalog.number(of: found.name)
@@ -152,11 +152,11 @@ final class CommandRegistry: Sendable {
     /// Returns the row of a command. The case of the name does not matter.
     func find(_ name: UnsafeRawBufferPointer) -> Int? {
         guard name.count <= 32 else { return nil }
-        var place = CommandRegistry.hash(name) & 1023
-        while places[place] >= 0 {
-            let row = Int(places[place])
+        var bucket = CommandRegistry.hash(name) & 1023
+        while buckets[bucket] >= 0 {
+            let row = Int(buckets[bucket])
             if CommandRegistry.isName(name, names[row]) { return row }
-            place = (place + 1) & 1023
+            bucket = (bucket + 1) & 1023
         }
         return nil
     }

@@ -138,7 +138,7 @@ struct ConfigParameter: Sendable {
         case "slowlog-max-len": String(settings.slowlogLength)
         case "list-compress-depth": String(settings.listCompressDepth)
         case "tracking-table-max-keys": String(settings.trackedKeys)
-        case "cluster-enabled": listener.listenerRole == .cluster ? "yes" : "no"
+        case "cluster-enabled": listener.kind == .cluster ? "yes" : "no"
         case "port": String(listener.port)
         case "bind": listener.address
         case "appendfsync": settings.appendfsync
@@ -326,7 +326,7 @@ extension CommandContext {
         }
         guard !keyspace.isEmpty else {
             apply(own)
-            return acknowledgeWhenShardsKnow()
+            return acknowledgeOncePropagated()
         }
         let batch = batch([Array(".configure".utf8)] + keyspace)
         ask(Array(0..<listenerRole.keyPartitions), batch, isReadOnly: false) { replies in
@@ -336,7 +336,7 @@ extension CommandContext {
             }
             self.apply(own)
             self.applyToParser(keyspace)
-            self.acknowledgeWhenShardsKnow()
+            self.acknowledgeOncePropagated()
         }
     }
 

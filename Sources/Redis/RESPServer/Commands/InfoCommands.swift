@@ -3,7 +3,7 @@ import Primitives
 import RESP
 
 /// The statistics of key partitions (`.statistics`), summed.
-struct KeyspaceFigures {
+struct KeyspaceTotals {
     var hits: Int64 = 0
     var misses: Int64 = 0
     var expired: Int64 = 0
@@ -30,9 +30,9 @@ struct KeyspaceFigures {
         maxMemory = numbers[6]
         policy = String(decoding: ReplyScanner.bulk(reply[elements[7]]) ?? [], as: UTF8.self)
         memory &+= numbers[8]
-        for (database, place) in stride(from: 9, to: numbers.count - 1, by: 2).enumerated() where database < 16 {
-            databases[database].keys &+= numbers[place]
-            databases[database].expires &+= numbers[place + 1]
+        for (database, index) in stride(from: 9, to: numbers.count - 1, by: 2).enumerated() where database < 16 {
+            databases[database].keys &+= numbers[index]
+            databases[database].expires &+= numbers[index + 1]
         }
     }
 }
@@ -87,16 +87,16 @@ extension CommandContext {
     private func infoFromKeys(_ sections: [String], _ metrics: RESPMetrics) {
         let needsKeys = !Set(sections).isDisjoint(with: ["keyspace", "memory", "stats"])
         guard needsKeys, listenerRole.kind != .sentinel else {
-            return writeInfo(sections, metrics, KeyspaceFigures())
+            return writeInfo(sections, metrics, KeyspaceTotals())
         }
         ask(listenerRole.partitions, batch([Array(".statistics".utf8)]), isReadOnly: true, isLenient: true) { replies in
-            var figures = KeyspaceFigures()
+            var figures = KeyspaceTotals()
             for reply in replies { figures.add(reply) }
             self.writeInfo(sections, metrics, figures)
         }
     }
 
-    private func writeInfo(_ sections: [String], _ metrics: RESPMetrics, _ keys: KeyspaceFigures) {
+    private func writeInfo(_ sections: [String], _ metrics: RESPMetrics, _ keys: KeyspaceTotals) {
         var text = ""
         for name in sections {
             if !text.isEmpty { text += "\r\n" }
@@ -106,7 +106,7 @@ extension CommandContext {
         completeCommand()
     }
 
-    private func section(_ name: String, _ metrics: RESPMetrics, _ keys: KeyspaceFigures) -> String {
+    private func section(_ name: String, _ metrics: RESPMetrics, _ keys: KeyspaceTotals) -> String {
         var rows: [(String, String)]
         switch name {
         case "server": rows = serverRows
@@ -156,7 +156,7 @@ extension CommandContext {
         ]
     }
 
-    private func memoryRows(_ keys: KeyspaceFigures) -> [(String, String)] {
+    private func memoryRows(_ keys: KeyspaceTotals) -> [(String, String)] {
         let process = shard.node.actions.process()
         return [
             ("used_memory", String(keys.memory)),
@@ -196,7 +196,7 @@ extension CommandContext {
         return places == 0 ? sign + padded : "\(sign)\(padded.dropLast(places)).\(padded.suffix(places))"
     }
 
-    private func statsRows(_ metrics: RESPMetrics, _ keys: KeyspaceFigures) -> [(String, String)] {
+    private func statsRows(_ metrics: RESPMetrics, _ keys: KeyspaceTotals) -> [(String, String)] {
         let (channels, patterns) = (shard.node.nameCount(.channel), shard.node.nameCount(.pattern))
         return [
             ("total_connections_received", String(metrics.connectionsTotal)),
@@ -233,7 +233,7 @@ extension CommandContext {
         ]
     }
 
-    private func keyspaceRows(_ keys: KeyspaceFigures) -> [(String, String)] {
+    private func keyspaceRows(_ keys: KeyspaceTotals) -> [(String, String)] {
         keys.databases.enumerated().filter { $0.element.keys > 0 }.map { number, figures in
             ("db\(number)", "keys=\(figures.keys),expires=\(figures.expires),avg_ttl=0")
         }
@@ -245,7 +245,7 @@ extension CommandContext {
             let each = count.calls == 0 ? 0 : Double(count.microseconds) / Double(count.calls)
             rows.append(
                 (
-                    "cmdstat_\(table.commands[row].name)",
+                    "cmdstat_\(registry.commands[row].name)",
                     "calls=\(count.calls),usec=\(count.microseconds),"
                         + "usec_per_call=\(CommandContext.fixed(each, places: 2)),"
                         + "rejected_calls=\(count.rejected),failed_calls=\(count.failed)"
@@ -271,7 +271,7 @@ extension CommandContext {
                 return "\(name)=\(UInt64(1) << UInt64(bucket)).000"
             }
             rows.append(
-                ("latency_percentiles_usec_\(table.commands[row].name)", parts.joined(separator: ","))
+                ("latency_percentiles_usec_\(registry.commands[row].name)", parts.joined(separator: ","))
             )
         }
         return rows

@@ -5,9 +5,9 @@ import RESP
 /// Commands on the whole keyspace, which fan out to several key partitions.
 extension CommandContext {
     func runEverywhere(_ row: Int, _ arguments: [[UInt8]]) {
-        let name = table.commands[row].name
-        let isReadOnly = !table.rows[row].traits.contains(.logged)
-        if table.rows[row].flags.contains(.write), listenerRole.master != nil, !listenerRole.listener.proxiesKeys {
+        let name = registry.commands[row].name
+        let isReadOnly = !registry.rows[row].traits.contains(.logged)
+        if registry.rows[row].flags.contains(.write), listenerRole.master != nil, !listenerRole.listener.proxiesKeys {
             fail(ListenerRole.readOnly)
             return completeCommand()
         }

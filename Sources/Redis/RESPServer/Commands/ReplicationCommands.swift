@@ -27,7 +27,7 @@ extension CommandContext {
             }
         }
         guard settings.replicaPortOffset > 0, topology.partitions.first?.owner == topology.me else { return [] }
-        return topology.otherCopies.map { described($0, $0.port + settings.replicaPortOffset) }
+        return topology.otherReplicas.map { described($0, $0.port + settings.replicaPortOffset) }
     }
 
     /// A node's position in the log of the first key partition, or 0 if it is not known.
@@ -82,7 +82,7 @@ extension CommandContext {
             let replicas = replicasHere
             // Monitoring tools watch this number. On the standalone listener it counts the replicas on other nodes,
             // whether or not they have a replica listener.
-            let count = listenerRole.kind == .cluster ? replicas.count : shard.node.topology?.otherCopies.count ?? 0
+            let count = listenerRole.kind == .cluster ? replicas.count : shard.node.topology?.otherReplicas.count ?? 0
             rows = [("role", "master"), ("connected_slaves", String(count))]
             for (index, replica) in replicas.enumerated() {
                 var text = "ip=\(replica.node.host),port=\(replica.port)"

@@ -43,7 +43,7 @@ extension CommandContext {
         case "failover":
             // It does the same as CLUSTER FAILOVER, and so needs the same permission.
             let same = ["cluster", "failover"].map { Array($0.utf8) }
-            if let row = same[0].withUnsafeBytes({ table.find($0) }), let error = refusalOfUser(row, same) {
+            if let row = same[0].withUnsafeBytes({ registry.find($0) }), let error = permissionError(row, same) {
                 return fail(error)
             }
             handOver(0, orElse: "NOGOODSLAVE No suitable replica to promote")

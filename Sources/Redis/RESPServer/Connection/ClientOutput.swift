@@ -26,7 +26,7 @@ struct ClientOutput {
     private var pushedBytes = 0
     /// How many bytes the last sweeps found unread, and since when.
     private var unread = (bytes: 0, since: Instant.zero)
-    private var isGivenUp = false
+    private var isSlow = false
 
     mutating func append(_ more: [UInt8]) {
         // Copying a reply of many megabytes would stall the shard's other connections.
@@ -120,8 +120,8 @@ struct ClientOutput {
     }
 
     /// Records that the client reads too slowly. Returns true the first time, so that it is counted once.
-    mutating func giveUp() -> Bool {
-        defer { isGivenUp = true }
-        return !isGivenUp
+    mutating func markSlow() -> Bool {
+        defer { isSlow = true }
+        return !isSlow
     }
 }

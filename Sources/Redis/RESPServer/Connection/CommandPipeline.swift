@@ -3,7 +3,7 @@ import Keys
 import Primitives
 
 /// A command in progress, for the metrics and SLOWLOG.
-struct CommandInHand {
+struct CurrentCommand {
     var row = 0
     var started = Instant.zero
     var arguments: [[UInt8]] = []
@@ -54,7 +54,7 @@ struct CommandPipeline {
     /// The number of batches in flight that write.
     private var writes = 0
     private var blocker: Blocker?
-    private var publishes = Flight<CommandInHand, Result<Int, RequestError>>()
+    private var publishes = Flight<CurrentCommand, Result<Int, RequestError>>()
 
     /// Long commands that have parts staged at a key partition.
     private var parts: [KeyTicket] = []
@@ -62,7 +62,7 @@ struct CommandPipeline {
     private var partCost = 0
 
     /// True if the connection is queued on its shard, waiting for capacity for a batch.
-    private var isQueuedForRoom = false
+    private var isQueuedForCapacity = false
     /// True if a command is held back, so that the connection does not read.
     private(set) var isHoldingBack = false
     /// True if that command needs everything before it to be answered, and not only more capacity.
@@ -124,7 +124,7 @@ struct CommandPipeline {
     ///   publishes are answered. Capping the run of publishes ensures that they are eventually released.
     mutating func admitPublish(holdsMessages: Bool, _ budget: FlightBudget) -> Bool {
         needsAllAnswers = holdsMessages && publishes.taken >= budget.publishes
-        return !needsAllAnswers && publishes.count < budget.publishes && hasRoom(for: publishes, budget)
+        return !needsAllAnswers && publishes.count < budget.publishes && hasCapacity(for: publishes, budget)
     }
 
     /// Records that a command is held back. Returns true if the connection has to stop reading.
@@ -142,7 +142,7 @@ struct CommandPipeline {
             case .idle: true
             case .logged: !needsAllAnswers && !isGathering
             case .publishes:
-                !needsAllAnswers && publishes.count <= budget.publishes / 2 && hasRoom(for: publishes, budget)
+                !needsAllAnswers && publishes.count <= budget.publishes / 2 && hasCapacity(for: publishes, budget)
             default: false
             }
         if isDue { isHoldingBack = false }
@@ -151,7 +151,7 @@ struct CommandPipeline {
 
     /// A connection with nothing in flight may always continue. A batch of writes may still have to wait for capacity.
     @inline(__always)
-    private func hasRoom<Request, Answer>(for flight: Flight<Request, Answer>, _ budget: FlightBudget) -> Bool {
+    private func hasCapacity<Request, Answer>(for flight: Flight<Request, Answer>, _ budget: FlightBudget) -> Bool {
         let bound = isHoldingBack ? budget.connectionBytes / 2 : budget.connectionBytes
         return flight.isEmpty || flight.bytes < bound && !budget.isSpent
     }
@@ -178,11 +178,11 @@ struct CommandPipeline {
         builder.mayBeSlow && isGathering && (!builder.isReadOnly || writes > 0) && batches.count < budget.batches / 2
     }
 
-    /// `ticket` is 0 unless the batch is for a command that may block. `room` is the expected size in bytes.
-    mutating func beginBatch(partition: Int, ticket: UInt64, isRESP3: Bool, room: Int) {
+    /// `ticket` is 0 unless the batch is for a command that may block. `capacity` is the expected size in bytes.
+    mutating func beginBatch(partition: Int, ticket: UInt64, isRESP3: Bool, capacity: Int) {
         // Commands on two partitions only take effect in order if the first is answered before the second is sent.
         assert(isIdle || stage == .logged && partition == self.partition && ticket == 0, "the batch was admitted")
-        builder.begin(partition: partition, ticket: ticket, isRESP3: isRESP3, room: room)
+        builder.begin(partition: partition, ticket: ticket, isRESP3: isRESP3, capacity: capacity)
     }
 
     @inline(__always)
@@ -200,9 +200,9 @@ struct CommandPipeline {
         /// Keep it. The next answer or the shard's queue triggers another attempt.
         case stay
         /// Keep it, and join the shard's queue for capacity.
-        case queueForRoom
+        case queueForCapacity
         /// Call `launch` and send it. With `mayRunInline`, the shard may execute it directly instead.
-        case send(Batch, mayBeAnsweredAtOnce: Bool)
+        case send(Batch, mayRunInline: Bool)
     }
 
     @inline(__always)
@@ -213,11 +213,11 @@ struct CommandPipeline {
         guard batches.isEmpty && builder.isReadOnly || budget.allows(builder.cost) else {
             guard batches.isEmpty else { return .stay }
             stage = .logged
-            defer { isQueuedForRoom = true }
-            return isQueuedForRoom ? .stay : .queueForRoom
+            defer { isQueuedForCapacity = true }
+            return isQueuedForCapacity ? .stay : .queueForCapacity
         }
         let batch = builder.take(at: now)
-        return .send(batch, mayBeAnsweredAtOnce: batches.isEmpty && batch.ticket == 0)
+        return .send(batch, mayRunInline: batches.isEmpty && batch.ticket == 0)
     }
 
     /// A read-only batch usually bypasses the log. It must then be alone in flight, because a later write could
@@ -227,7 +227,7 @@ struct CommandPipeline {
     private func mayFollowBatchesInFlight(_ budget: FlightBudget) -> Bool {
         if batches.isEmpty { return true }
         if builder.isReadOnly, writes == 0 { return false }
-        return batches.count < budget.batches && hasRoom(for: batches, budget)
+        return batches.count < budget.batches && hasCapacity(for: batches, budget)
     }
 
     /// Puts a batch in flight. Returns the number of its request, and whether it bypasses the log.
@@ -259,14 +259,14 @@ struct CommandPipeline {
     }
 
     /// The number of bytes that the connection is waiting for in the shard's queue.
-    var neededRoom: Int {
-        if case .room = awaited { return CommandPipeline.partBytes + Batch.overhead }
+    var neededCapacity: Int {
+        if case .capacity = awaited { return CommandPipeline.partBytes + Batch.overhead }
         return builder.cost
     }
 
     /// Called when the connection leaves the shard's queue for capacity.
-    mutating func roomCame() {
-        isQueuedForRoom = false
+    mutating func onCapacityAvailable() {
+        isQueuedForCapacity = false
         if stage == .logged, batches.isEmpty { stage = .idle }
     }
 
@@ -383,7 +383,7 @@ struct CommandPipeline {
 
     /// Puts the publish with the request `nextRequest` in flight, because it or an earlier one has no answer yet.
     mutating func launchPublish(
-        _ command: CommandInHand,
+        _ command: CurrentCommand,
         bytes: Int,
         answer: Result<Int, RequestError>?,
         _ budget: inout FlightBudget
@@ -403,7 +403,7 @@ struct CommandPipeline {
     }
 
     /// Removes the oldest publish in flight if it has been answered.
-    mutating func nextPublish(_ budget: inout FlightBudget) -> (CommandInHand, Result<Int, RequestError>)? {
+    mutating func nextPublish(_ budget: inout FlightBudget) -> (CurrentCommand, Result<Int, RequestError>)? {
         guard let (command, answer, cost) = publishes.next() else { return nil }
         budget.refund(cost)
         if publishes.isEmpty { stage = .idle }

@@ -16,9 +16,9 @@ struct FlightBudget {
         batchCommands = settings.batchCommands
         batchBytes = settings.batchBytes
         batches = settings.batchesInFlight
-        publishes = settings.publishesUnderWay
-        connectionBytes = settings.bytesUnderWay
-        shardBytes = settings.nodeBytesUnderWay / shards
+        publishes = settings.publishesInFlight
+        connectionBytes = settings.bytesInFlight
+        shardBytes = settings.nodeBytesInFlight / shards
     }
 
     var isSpent: Bool { bytes >= shardBytes }

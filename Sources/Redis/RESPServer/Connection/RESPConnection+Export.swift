@@ -14,7 +14,7 @@ extension RESPConnection {
         for index in stride(from: 1, to: arguments.count, by: 2) {
             let name = word(arguments[index])
             if name == "rdb-only" {
-                client.turn(.wantsFileOnly, on: arguments[index + 1] != Array("0".utf8))
+                client.turn(.rdbOnly, on: arguments[index + 1] != Array("0".utf8))
             } else if !RESPConnection.options.contains(name) {
                 return fail("ERR Unrecognized REPLCONF option: \(name)")
             }
@@ -23,7 +23,7 @@ extension RESPConnection {
     }
 
     func sync() {
-        guard client.has(.wantsFileOnly) else {
+        guard client.has(.rdbOnly) else {
             return fail(
                 "ERR Redis replicas are not supported; SYNC only serves redis-cli --rdb 7.0 or newer"
             )
@@ -34,8 +34,8 @@ extension RESPConnection {
         let partitions = listenerRole.partitions
         // The client recognizes the end of the file by this delimiter.
         var generator = SystemRandomNumberGenerator()
-        let mark = (0..<40).map { _ in UInt8.random(in: UInt8(ascii: "a")...UInt8(ascii: "z"), using: &generator) }
-        emit(Array("$EOF:".utf8) + mark + Array("\r\n".utf8))
+        let delimiter = (0..<40).map { _ in UInt8.random(in: UInt8(ascii: "a")...UInt8(ascii: "z"), using: &generator) }
+        emit(Array("$EOF:".utf8) + delimiter + Array("\r\n".utf8))
         // All partitions have the same functions.
         let functions = batch([Array("function".utf8), Array("dump".utf8)])
         ask(Array(partitions.prefix(1)), functions, isReadOnly: true, isLenient: true) { replies in
@@ -44,14 +44,14 @@ extension RESPConnection {
             // Closing the connection tells the client that the file is incomplete.
             guard let functions else { return self.close() }
             self.emit(export.begin(functions: functions))
-            self.waitToExport(export, mark)
+            self.waitToExport(export, delimiter)
         }
     }
 
     /// Continues in a later turn, so that other connections are served too, and only once the client has read what was
     /// sent.
-    private func waitToExport(_ export: KeyExport, _ mark: [UInt8]) {
-        pipeline.wait(for: .export(export, mark: mark))
+    private func waitToExport(_ export: KeyExport, _ delimiter: [UInt8]) {
+        pipeline.wait(for: .export(export, delimiter: delimiter))
         exportLater()
     }
 
@@ -65,9 +65,9 @@ extension RESPConnection {
     }
 
     private func continueExport() {
-        guard output.isWritable, case .export(var export, let mark) = pipeline.awaited else { return }
+        guard output.isWritable, case .export(var export, let delimiter) = pipeline.awaited else { return }
         guard let (partition, batch) = export.question else {
-            emit(export.end() + mark)
+            emit(export.end() + delimiter)
             return completeCommand()
         }
         ask([partition], batch, isReadOnly: true, isLenient: true) { replies in
@@ -76,7 +76,7 @@ extension RESPConnection {
                 let rows = ReplyScanner.bulk(replies[0][parts[1]])
             else { return self.close() }
             self.emit(export.take(next: next, rows: rows))
-            self.waitToExport(export, mark)
+            self.waitToExport(export, delimiter)
         }
     }
 }

@@ -127,7 +127,7 @@ extension RESPConnection {
         reply.bulk("server")
         reply.bulk("redis")
         reply.bulk("version")
-        reply.bulk(RESPConnection.greetedVersion)
+        reply.bulk(RESPConnection.helloVersion)
         reply.bulk("proto")
         reply.integer(version)
         reply.bulk("id")
@@ -143,7 +143,7 @@ extension RESPConnection {
     }
 
     /// The version that HELLO reports. redis-py requires at least this one for client-side caching.
-    private static let greetedVersion = "7.4.0"
+    private static let helloVersion = "7.4.0"
 
     // MARK: Miscellaneous
 

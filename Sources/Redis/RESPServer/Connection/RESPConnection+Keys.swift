@@ -10,10 +10,10 @@ extension RESPConnection {
     /// Adds a command to the current batch. Returns false if the command must wait for earlier ones.
     func addToBatch(_ command: ParsedCommand) -> Bool {
         guard pipeline.admitKeys() else { return false }
-        let row = table.rows[command.row]
+        let row = registry.rows[command.row]
         var home = 0
-        if listenerRole.spreadsKeys {
-            switch listenerRole.place(of: command, readsReplicas: client.has(.readsReplicas)) {
+        if listenerRole.routesByKey {
+            switch listenerRole.route(of: command, readsReplicas: client.has(.readsReplicas)) {
             case .partition(let partition, _): home = partition
             case .everywhere:
                 guard settle() else { return false }
@@ -45,7 +45,7 @@ extension RESPConnection {
         if !pipeline.isGathering {
             // Reserves memory for all of the remaining input, because most of it goes into this batch.
             let ticket = mayBlock ? shard.broker.nextTicket() : 0
-            pipeline.beginBatch(partition: home, ticket: ticket, isRESP3: version >= 3, room: command.input.count)
+            pipeline.beginBatch(partition: home, ticket: ticket, isRESP3: version >= 3, capacity: command.input.count)
         }
         let writes = row.traits.contains(.logged) && !listenerRole.isReadOnly
         if row.traits.contains(.script) {
@@ -66,7 +66,7 @@ extension RESPConnection {
 
     /// XREAD and XREADGROUP only block with the option BLOCK.
     private func asksToBlock(_ command: ParsedCommand) -> Bool {
-        guard table.rows[command.row].traits.contains(.stream) else { return true }
+        guard registry.rows[command.row].traits.contains(.stream) else { return true }
         for index in command.ranges.indices.dropFirst() {
             let word = [UInt8](command[index].prefix(8))
             if Call.equals(word, "block") { return true }
@@ -80,22 +80,22 @@ extension RESPConnection {
         guard pipeline.isGathering else { return }
         switch pipeline.depart(shard.budget, at: shard.now) {
         case .stay: break
-        case .queueForRoom: shard.awaitRoom(self)
-        case .send(let batch, let mayBeAnsweredAtOnce):
-            if mayBeAnsweredAtOnce, answerAtOnce(batch) { return }
+        case .queueForCapacity: shard.awaitCapacity(self)
+        case .send(let batch, let mayRunInline):
+            if mayRunInline, runInline(batch) { return }
             send(batch)
         }
     }
 
-    func roomCame() {
-        pipeline.roomCame()
-        if case .room(let sendPart) = pipeline.awaited { return sendPart() }
+    func onCapacityAvailable() {
+        pipeline.onCapacityAvailable()
+        if case .capacity(let sendPart) = pipeline.awaited { return sendPart() }
         sendBatch()
         proceed()
     }
 
     /// Executes a batch synchronously if this shard owns the keys and no other node is involved.
-    private func answerAtOnce(_ batch: Batch) -> Bool {
+    private func runInline(_ batch: Batch) -> Bool {
         let outcome =
             batch.isReadOnly
             ? shard.broker.read(keyPartition: batch.partition, batch: batch.bytes)
@@ -103,7 +103,7 @@ extension RESPConnection {
         guard case .replied(let replies)? = outcome else {
             if outcome == nil || batch.isReadOnly { return false }
             // The log has an entry that this version cannot apply.
-            closeUnknown()
+            closeInDoubt()
             return true
         }
         if shard.broker.hasWork { shard.calledBroker() }
@@ -153,13 +153,13 @@ extension RESPConnection {
         case .block(let replies):
             emit(replies)
             if let served = pipeline.takeServed() { carryOut(served) } else { finishIfEnded() }
-        case .close: closeUnknown()
+        case .close: closeInDoubt()
         }
         return false
     }
 
-    private func answer(_ batch: Batch, with told: [UInt8]) {
-        let replies = withoutNotes(told)
+    private func answer(_ batch: Batch, with annotated: [UInt8]) {
+        let replies = withoutNotes(annotated)
         account(batch, replies)
         if batch.ticket != 0 { shard.endTicket(batch.ticket) }
         answer(replies, commands: batch.rows.count)
@@ -170,7 +170,7 @@ extension RESPConnection {
     private func refuse(_ batch: Batch, because error: RequestError?) {
         if batch.ticket != 0 { shard.endTicket(batch.ticket) }
         let lost = "TRYAGAIN the replies were too large to survive a failover, nothing was changed"
-        let text = error.map { keysText(of: $0) } ?? lost
+        let text = error.map { keyErrorText(of: $0) } ?? lost
         var writer = RESPWriter(version: version)
         for row in batch.rows {
             writer.error(text)
@@ -181,14 +181,14 @@ extension RESPConnection {
     }
 
     /// Redis's error code for a disk that accepts no more data.
-    static let noRoom = "MISCONF the disks of all replicas are full, nothing was done"
+    static let diskFull = "MISCONF the disks of all replicas are full, nothing was done"
 
     /// Returns the error for a command that was certainly not executed.
-    private func keysText(of error: RequestError) -> String {
+    private func keyErrorText(of error: RequestError) -> String {
         if error == .tooLong {
             return "ERR too long: a command or transaction is limited to \(KeyBatch.byteLimit) bytes; nothing was done"
         }
-        if error == .noRoom { return RESPConnection.noRoom }
+        if error == .noRoom { return RESPConnection.diskFull }
         if error == .noMemory { return "OOM command not allowed: a node that stores these keys is out of memory" }
         // Clients retry after these errors.
         let why =
@@ -236,7 +236,7 @@ extension RESPConnection {
     }
 
     private func carryOut(_ served: CommandPipeline.Served) {
-        guard case .reply(let reply, let row, let ticket) = served else { return closeUnknown() }
+        guard case .reply(let reply, let row, let ticket) = served else { return closeInDoubt() }
         shard.endTicket(ticket)
         shard.metrics.count(row, microseconds: 0, reply: reply)
         answer(reply, commands: 1)
@@ -281,9 +281,9 @@ extension RESPConnection {
             pipeline.endWait()
             query.finish()
         case .refused(let error):
-            fail(keysText(of: error))
+            fail(keyErrorText(of: error))
             completeCommand()
-        case .unknown: closeUnknown()
+        case .unknown: closeInDoubt()
         }
     }
 
@@ -297,7 +297,7 @@ extension RESPConnection {
     }
 
     /// Answers the current command with OK when its change has reached all shards of the node.
-    func acknowledgeWhenShardsKnow(then finish: @escaping () -> Void = {}) {
+    func acknowledgeOncePropagated(then finish: @escaping () -> Void = {}) {
         pipeline.wait(for: .shards)
         shard.node.gatherAfterChanges(from: shard, { _ in }) { _ in
             finish()

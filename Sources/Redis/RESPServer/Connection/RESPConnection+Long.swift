@@ -32,8 +32,8 @@ extension RESPConnection {
     /// Invalidates what a long command has read for a tracking client, because the invalidation for a later change may
     /// have overtaken the reply.
     private func forgetReads(_ row: Int, _ arguments: [[UInt8]]) {
-        guard tracking.isOn, table.rows[row].flags.contains(.readonly) else { return }
-        let keys = table.commands[row].keyPositions(arguments) ?? []
+        guard tracking.isOn, registry.rows[row].flags.contains(.readonly) else { return }
+        let keys = registry.commands[row].keyPositions(arguments) ?? []
         let read = tracking.takeAwaitedKeys() + keys.map { arguments[$0.index] }
         if !read.isEmpty { invalidate(.keys(read)) }
     }
@@ -50,8 +50,8 @@ extension RESPConnection {
     private func sendPart(_ rest: ArraySlice<UInt8>, of ticket: KeyTicket, _ done: @escaping ([[UInt8]]) -> Void) {
         let part = rest.prefix(CommandPipeline.partBytes)
         guard pipeline.launchPart(bytes: part.count, &shard.budget) else {
-            pipeline.wait(for: .room { self.sendPart(rest, of: ticket, done) })
-            return shard.awaitRoom(self)
+            pipeline.wait(for: .capacity { self.sendPart(rest, of: ticket, done) })
+            return shard.awaitCapacity(self)
         }
         var batch = KeyBatch(kind: .commands)
         batch.ticket = ticket.number

@@ -9,7 +9,7 @@ extension RESPConnection {
         guard !client.has(.monitor) else { return reply.ok() }
         // All shards report their commands before the client gets OK, and it sees none of them before that.
         shard.node.monitorsChanged(by: 1)
-        acknowledgeWhenShardsKnow { [self] in
+        acknowledgeOncePropagated { [self] in
             guard isOpen else { return shard.node.monitorsChanged(by: -1) }
             client.turn(.monitor, on: true)
             shard.joinMonitors(self)
@@ -18,7 +18,7 @@ extension RESPConnection {
 
     /// Shows a command to the monitors of the node. Administrative commands are not shown, as in Redis.
     func feedMonitors(_ row: Int, _ arguments: [[UInt8]]) {
-        let command = table.commands[row]
+        let command = registry.commands[row]
         if command.flags.contains(.admin) || command.name == "quit" { return }
         if command.name == "reset", client.has(.monitor) { return }
         let words = CommandSecrets.redacted(arguments).map(RESPConnection.quoted)

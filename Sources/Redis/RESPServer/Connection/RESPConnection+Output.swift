@@ -114,7 +114,7 @@ extension RESPConnection {
 
     /// The connection is closed after the current input, because one of its methods may be on the stack.
     private func closeSlow() {
-        guard output.giveUp() else { return }
+        guard output.markSlow() else { return }
         noteSlowReading()
         shard.closeLater(self)
     }

@@ -29,7 +29,7 @@ extension RESPConnection {
 
     /// Queues a command of a transaction.
     func enqueue(_ row: Int, _ arguments: [[UInt8]]) {
-        let isKeys = table.rows[row].traits.contains(.keys)
+        let isKeys = registry.rows[row].traits.contains(.keys)
         let size = Transaction.size(of: arguments)
         let isLong = isKeys && isLong(size, inTransaction: true)
         if let error = refusalInTransaction(row, arguments, size: isLong ? 0 : size) {
@@ -44,12 +44,12 @@ extension RESPConnection {
     }
 
     private func refusalInTransaction(_ row: Int, _ arguments: [[UInt8]], size: Int) -> String? {
-        if table.rows[row].flags.contains(.noMulti) { return "ERR Command not allowed inside a transaction" }
-        guard transaction.hasRoom(for: size, settings) else {
+        if registry.rows[row].flags.contains(.noMulti) { return "ERR Command not allowed inside a transaction" }
+        guard transaction.hasCapacity(for: size, settings) else {
             return "ERR transaction too large: the limits are \(settings.transactionCommands) commands and "
                 + "\(settings.transactionBytes) bytes"
         }
-        guard table.rows[row].traits.contains(.keys), case .refused(let text) = place(row, arguments) else {
+        guard registry.rows[row].traits.contains(.keys), case .refused(let text) = route(row, arguments) else {
             return nil
         }
         return text
@@ -58,16 +58,16 @@ extension RESPConnection {
     /// Sends a long command of a transaction to the key partition immediately, where it waits for EXEC.
     private func enqueueLong(_ row: Int, _ arguments: [[UInt8]]) {
         var home = 0
-        let place = place(row, arguments)
-        if case .partition(let partition, _) = place { home = partition }
+        let route = route(row, arguments)
+        if case .partition(let partition, _) = route { home = partition }
         // Only the names of keys are needed from here on, for CLIENT TRACKING.
         let short = arguments.map { $0.count > 64 << 10 ? [] : $0 }
-        commandInHand = CommandInHand(row: row, started: shard.loop.now, arguments: short)
+        currentCommand = CurrentCommand(row: row, started: shard.loop.now, arguments: short)
         transaction.beginLongCommand()
         let user = client.user
         sendParts(of: withScriptRules(row, arguments), to: home) { run in
             self.transaction.add(
-                Transaction.Queued(row: row, arguments: short, isKeys: true, run: run, user: user, place: place)
+                Transaction.Queued(row: row, arguments: short, isKeys: true, run: run, user: user, route: route)
             )
             self.reply.simple("QUEUED")
             self.flushReply()
@@ -75,9 +75,9 @@ extension RESPConnection {
         }
     }
 
-    private func place(_ row: Int, _ arguments: [[UInt8]]) -> ListenerRole.Place {
-        guard listenerRole.spreadsKeys else { return .partition(0, slot: nil) }
-        return listenerRole.place(row, arguments, readsReplicas: client.has(.readsReplicas))
+    private func route(_ row: Int, _ arguments: [[UInt8]]) -> ListenerRole.Route {
+        guard listenerRole.routesByKey else { return .partition(0, slot: nil) }
+        return listenerRole.route(row, arguments, readsReplicas: client.has(.readsReplicas))
     }
 
     // MARK: WATCH
@@ -94,7 +94,7 @@ extension RESPConnection {
                 if let first = wanted.first, first.slot != slot {
                     return fail(ListenerRole.crossSlot)
                 }
-                if case .refused(let text) = listenerRole.place(of: slot, mayReadReplica: false) { return fail(text) }
+                if case .refused(let text) = listenerRole.route(of: slot, mayReadReplica: false) { return fail(text) }
             }
             guard known.insert(key).inserted else { continue }
             guard transaction.watches.count + wanted.count < settings.watchedKeys else {
@@ -124,7 +124,7 @@ extension RESPConnection {
                 }
                 return true
             }
-            guard isWhole else { return self.closeUnknown() }
+            guard isWhole else { return self.closeInDoubt() }
             self.transaction.watch(here)
             self.askVersions(others)
         }
@@ -141,7 +141,7 @@ extension RESPConnection {
 
     func execute() {
         guard transaction.isOpen else { return fail("ERR EXEC without MULTI") }
-        let refusal = refusalOfUser(transaction)
+        let refusal = permissionError(transaction)
         let transaction = transaction.take()
         // No parts are left if the transaction was sent, because the key partition then owns them.
         defer { dropParts() }
@@ -152,7 +152,7 @@ extension RESPConnection {
         if let refusal { return fail("EXECABORT Transaction discarded because of: \(refusal)") }
         var home: (partition: Int, slot: UInt32?)?
         for queued in transaction.queue where queued.isKeys {
-            switch queued.place ?? place(queued.row, queued.arguments) {
+            switch queued.route ?? route(queued.row, queued.arguments) {
             case .partition(let partition, let slot):
                 guard let slot else { continue }
                 if let known = home, known.partition != partition || listenerRole.kind == .cluster && known.slot != slot
@@ -163,7 +163,7 @@ extension RESPConnection {
             case .everywhere:
                 if listenerRole.keyPartitions > 1 {
                     return fail(
-                        "ERR \(table.commands[queued.row].name) in a transaction needs a single key partition"
+                        "ERR \(registry.commands[queued.row].name) in a transaction needs a single key partition"
                     )
                 }
             case .refused(let text): return fail("EXECABORT Transaction discarded because of: \(text)")
@@ -177,14 +177,14 @@ extension RESPConnection {
     }
 
     /// The user's rules may have changed since the commands were queued.
-    private func refusalOfUser(_ transaction: Transaction) -> String? {
+    private func permissionError(_ transaction: Transaction) -> String? {
         // A long script was staged together with the rules at that time.
         if transaction.queue.contains(where: { $0.run != nil && $0.user !== client.user }) {
             return "ERR the user's permissions have changed since MULTI: try again"
         }
         guard !client.user.allowsEverything, !transaction.isRefused else { return nil }
         return transaction.queue.lazy.compactMap { queued in
-            self.refusalOfUser(self.table.container(of: queued.row), queued.arguments)
+            self.permissionError(self.registry.container(of: queued.row), queued.arguments)
         }.first
     }
 
@@ -196,9 +196,9 @@ extension RESPConnection {
             if queued.isKeys {
                 if isAudited(queued.row) { audit(queued.row, queued.arguments) }
                 commands.append((current, queued.run ?? withScriptRules(queued.row, queued.arguments)))
-                let isLogged = table.rows[queued.row].traits.contains(.logged) && !listenerRole.isReadOnly
+                let isLogged = registry.rows[queued.row].traits.contains(.logged) && !listenerRole.isReadOnly
                 if isLogged || queued.run != nil { isReadOnly = false }
-            } else if table.commands[queued.row].name == "select",
+            } else if registry.commands[queued.row].name == "select",
                 let number = databaseNumber(queued.arguments[1])
             {
                 current = number
@@ -209,7 +209,7 @@ extension RESPConnection {
         sent.isRESP3 = version >= 3
         sent.items = [.transaction(watches: watched.map(\.watch), commands: commands)]
         _ = pipeline.takeParts()
-        let rows = [UInt16(commandInHand.row)]
+        let rows = [UInt16(currentCommand.row)]
         send(
             Batch(
                 rows: rows,
@@ -251,7 +251,7 @@ extension RESPConnection {
     private func beginMixedTransaction(_ queue: [Transaction.Queued], keyReplies: [[UInt8]]) {
         reply.array(queue.count)
         holdMessages()
-        mixedTransaction = MixedTransaction(queue, keyReplies: keyReplies, exec: commandInHand)
+        mixedTransaction = MixedTransaction(queue, keyReplies: keyReplies, exec: currentCommand)
         continueTransaction()
     }
 
@@ -265,7 +265,7 @@ extension RESPConnection {
                 case .run(let command): run(command.row, command.arguments)
                 case .finish(let exec):
                     mixedTransaction = nil
-                    commandInHand = exec
+                    currentCommand = exec
                     return completeCommand()
                 }
             }

@@ -21,7 +21,7 @@ final class RESPConnection: ByteStreamHandler {
     let session: SessionID
     let listenerRole: ListenerRole
 
-    var client: ClientFacts
+    var client: RESPClientState
     var pipeline = CommandPipeline()
     var transaction = Transaction()
     /// Set while the shard runs the commands of an EXEC.
@@ -31,7 +31,7 @@ final class RESPConnection: ByteStreamHandler {
     var output = ClientOutput()
 
     /// The current command, if the shard itself answers it.
-    var commandInHand = CommandInHand()
+    var currentCommand = CurrentCommand()
     /// The reply to the current command, in the client's version of the protocol. It moves to `output` when it is
     /// complete.
     var reply = RESPWriter()
@@ -50,7 +50,7 @@ final class RESPConnection: ByteStreamHandler {
         stream: any ByteStreamOutput,
         session: SessionID,
         listenerRole: ListenerRole,
-        client: ClientFacts
+        client: RESPClientState
     ) {
         self.shard = shard
         self.stream = stream
@@ -62,7 +62,7 @@ final class RESPConnection: ByteStreamHandler {
     var isOpen: Bool { phase == .open }
     var id: UInt64 { client.id }
     var settings: RESPSettings { shard.settings }
-    var table: CommandRegistry { shard.table }
+    var registry: CommandRegistry { shard.registry }
     var version: UInt8 { reply.version }
     var isSubscriber: Bool { !subscriptions.isEmpty }
     var context: CommandContext { CommandContext(self) }
@@ -74,7 +74,7 @@ final class RESPConnection: ByteStreamHandler {
     func received(_ bytes: UnsafeMutableRawBufferPointer) -> Int {
         shard.readClock()
         guard isOpen else { return bytes.count }
-        client.wasHeard(at: shard.now)
+        client.recordActivity(at: shard.now)
         shard.metrics.largestInput = max(shard.metrics.largestInput, bytes.count)
         var consumed = 0
         var isHeldBack = false
@@ -151,7 +151,7 @@ final class RESPConnection: ByteStreamHandler {
     }
 
     private func protocolFailed(_ error: RESPProtocolError) {
-        noteBreach(error.text)
+        noteProtocolError(error.text)
         if let text = error.text {
             var writer = RESPWriter()
             writer.error(text)
@@ -165,37 +165,37 @@ final class RESPConnection: ByteStreamHandler {
     /// Returns false if the command in `parser.arguments` was not taken. It is then offered again.
     private func dispatch(_ input: UnsafeRawBufferPointer) -> Bool {
         let ranges = parser.arguments
-        guard let called = table.find(UnsafeRawBufferPointer(rebasing: input[ranges[0]])), listenerRole.shows(called)
+        guard let called = registry.find(UnsafeRawBufferPointer(rebasing: input[ranges[0]])), listenerRole.shows(called)
         else {
             return refuse(nil, unknownCommand(input, ranges))
         }
-        guard table.rows[called].accepts(argumentCount: ranges.count) else {
-            return refuse(called, "ERR wrong number of arguments for '\(table.commands[called].name)' command")
+        guard registry.rows[called].accepts(argumentCount: ranges.count) else {
+            return refuse(called, "ERR wrong number of arguments for '\(registry.commands[called].name)' command")
         }
         var row = called
-        if table.rows[called].traits.contains(.container) {
+        if registry.rows[called].traits.contains(.container) {
             if let error = subcommandError(called, input, ranges) { return refuse(called, error) }
-            row = table.effective(called, ranges.count > 1 ? [UInt8](input[ranges[1]].prefix(64)) : nil)
+            row = registry.effective(called, ranges.count > 1 ? [UInt8](input[ranges[1]].prefix(64)) : nil)
         }
         let command = ParsedCommand(row: row, input: input, ranges: ranges)
-        let traits = table.rows[row].traits
+        let traits = registry.rows[row].traits
         if traits.contains(.leveled) || listenerRole.isReadOnly, let error = listenerRole.refusal(of: command) {
             return refuse(called, error)
         }
-        if !client.isAuthenticated, !table.rows[called].flags.contains(.noAuth) {
+        if !client.isAuthenticated, !registry.rows[called].flags.contains(.noAuth) {
             guard settle() else { return false }
-            note(.credentials, "sent \(table.commands[called].name.uppercased()) before AUTH")
+            note(.credentials, "sent \(registry.commands[called].name.uppercased()) before AUTH")
             return refuse(called, "NOAUTH Authentication required.")
         }
         if !client.user.allowsEverything, !mayCall(called, command.arguments) {
             // Earlier commands get their replies first. The command may be offered repeatedly until then, so the
             // refusal is only recorded afterwards.
             guard settle() else { return false }
-            if let error = refusalOfUser(called, command.arguments) { return refuse(called, error) }
+            if let error = permissionError(called, command.arguments) { return refuse(called, error) }
         }
         if isSubscriber, version < 3, !traits.contains(.subscriber) {
             // A RESP2 client could not tell a reply from a message.
-            let shown = table.commands[called].name
+            let shown = registry.commands[called].name
             return refuse(
                 called,
                 "ERR Can't execute '\(shown)': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
@@ -233,9 +233,9 @@ final class RESPConnection: ByteStreamHandler {
 
     private func subcommandError(_ row: Int, _ input: UnsafeRawBufferPointer, _ ranges: [Range<Int>]) -> String? {
         guard ranges.count > 1 else { return nil }
-        let container = table.commands[row].name
+        let container = registry.commands[row].name
         let name = [UInt8](input[ranges[1]].prefix(128))
-        guard let found = table.commands[row].subcommand(name) else {
+        guard let found = registry.commands[row].subcommand(name) else {
             let word = String(decoding: name, as: UTF8.self)
             return "ERR unknown subcommand '\(word)'. Try \(container.uppercased()) HELP."
         }
@@ -246,10 +246,10 @@ final class RESPConnection: ByteStreamHandler {
     }
 
     private func isPaused(_ row: Int) -> Bool {
-        if transaction.isOpen, table.commands[row].name == "exec" {
-            return transaction.queue.contains { shard.isPaused(table.rows[$0.row].traits) }
+        if transaction.isOpen, registry.commands[row].name == "exec" {
+            return transaction.queue.contains { shard.isPaused(registry.rows[$0.row].traits) }
         }
-        return shard.isPaused(table.rows[row].traits)
+        return shard.isPaused(registry.rows[row].traits)
     }
 
     private func waitForPause() -> Bool {
@@ -270,7 +270,7 @@ final class RESPConnection: ByteStreamHandler {
         if let row { shard.metrics.commands[row].rejected += 1 }
         transaction.refuse()
         shard.metrics.commandsTotal += 1
-        if let row, table.commands[row].name == "exec" { abortTransaction(text) } else { reply.error(text) }
+        if let row, registry.commands[row].name == "exec" { abortTransaction(text) } else { reply.error(text) }
         shard.metrics.countError(reply.bytes)
         flushReply()
         return true
@@ -279,7 +279,7 @@ final class RESPConnection: ByteStreamHandler {
     /// Counts a command that was taken from the input without a copy of its arguments, and shows it to monitors.
     @inline(__always)
     func noteTaken(_ command: ParsedCommand) {
-        client.hasSent(command.row)
+        client.recordCommand(command.row)
         count(command.row)
         if isAudited(command.row) { audit(command.row, command.arguments) }
         if shard.isMonitored { feedMonitors(command.row, command.arguments) }
@@ -287,14 +287,14 @@ final class RESPConnection: ByteStreamHandler {
 
     func count(_ row: Int) {
         shard.metrics.commandsTotal &+= 1
-        shard.metrics.commandsByUse[table.rows[row].use.rawValue] &+= 1
+        shard.metrics.commandsByUse[registry.rows[row].use.rawValue] &+= 1
     }
 
     // MARK: Commands that run alone
 
     func run(_ row: Int, _ arguments: [[UInt8]]) {
         begin(row, arguments)
-        guard let handler = table.handlers[row] else { return }
+        guard let handler = registry.handlers[row] else { return }
         handlersRunning += 1
         handler(self, arguments)
         handlersRunning -= 1
@@ -302,16 +302,16 @@ final class RESPConnection: ByteStreamHandler {
     }
 
     func begin(_ row: Int, _ arguments: [[UInt8]]) {
-        commandInHand = CommandInHand(row: row, started: shard.loop.now, arguments: arguments)
-        if table.rows[row].traits.contains(.container), arguments.count > 1 {
-            client.hasSent(row, subcommand: arguments[1])
+        currentCommand = CurrentCommand(row: row, started: shard.loop.now, arguments: arguments)
+        if registry.rows[row].traits.contains(.container), arguments.count > 1 {
+            client.recordCommand(row, subcommand: arguments[1])
         } else {
-            client.hasSent(row)
+            client.recordCommand(row)
         }
         count(row)
         if isAudited(row) { audit(row, arguments) }
         // EXEC is shown after the commands that it ran.
-        if shard.isMonitored, table.commands[row].name != "exec" { feedMonitors(row, arguments) }
+        if shard.isMonitored, registry.commands[row].name != "exec" { feedMonitors(row, arguments) }
     }
 
     /// Called when the current command had to wait and has its reply.
@@ -322,14 +322,14 @@ final class RESPConnection: ByteStreamHandler {
 
     private func finishCommand() {
         let mark = mixedTransaction?.mark ?? 0
-        let microseconds = (shard.loop.now - commandInHand.started).nanoseconds / 1000
-        shard.metrics.count(commandInHand.row, microseconds: microseconds, reply: reply.bytes.dropFirst(mark))
-        noteSlow(microseconds, RESPConnection.shortened(commandInHand.arguments))
-        if shard.isMonitored, table.commands[commandInHand.row].name == "exec" {
-            feedMonitors(commandInHand.row, commandInHand.arguments)
+        let microseconds = (shard.loop.now - currentCommand.started).nanoseconds / 1000
+        shard.metrics.count(currentCommand.row, microseconds: microseconds, reply: reply.bytes.dropFirst(mark))
+        noteSlow(microseconds, RESPConnection.shortened(currentCommand.arguments))
+        if shard.isMonitored, registry.commands[currentCommand.row].name == "exec" {
+            feedMonitors(currentCommand.row, currentCommand.arguments)
         }
-        commandInHand.arguments = []
-        forgetChoice(commandInHand.row)
+        currentCommand.arguments = []
+        forgetChoice(currentCommand.row)
         if mixedTransaction != nil { return continueTransaction() }
         flushReply()
         releaseMessages()
@@ -346,7 +346,7 @@ final class RESPConnection: ByteStreamHandler {
         guard isOpen, !sweepOutput() else { return }
         finishIfEnded()
         let timeout = settings.idleTimeout
-        if timeout > 0, !isSubscriber, pipeline.isIdle, shard.now - client.lastHeard > .seconds(timeout) { close() }
+        if timeout > 0, !isSubscriber, pipeline.isIdle, shard.now - client.lastActivity > .seconds(timeout) { close() }
     }
 
     // MARK: Drain
@@ -409,7 +409,7 @@ final class RESPConnection: ByteStreamHandler {
     }
 
     /// Closes the connection because a write is in doubt. Sending no reply is safer than sending a wrong one.
-    func closeUnknown() {
+    func closeInDoubt() {
         shard.metrics.unknownOutcomes += 1
         close()
     }

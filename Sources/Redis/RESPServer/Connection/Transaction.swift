@@ -18,7 +18,7 @@ struct Transaction {
         var run: [[UInt8]]?
         /// The user whose rules were staged with `run`.
         var user: RedisUser?
-        var place: ListenerRole.Place?
+        var route: ListenerRole.Route?
     }
 
     /// True between MULTI and EXEC.
@@ -47,7 +47,7 @@ struct Transaction {
     /// Records that a command was refused. Outside of a transaction, that has no consequences.
     mutating func refuse() { if isOpen { hasRefusal = true } }
 
-    func hasRoom(for size: Int, _ settings: RESPSettings) -> Bool {
+    func hasCapacity(for size: Int, _ settings: RESPSettings) -> Bool {
         queue.count < settings.transactionCommands && bytes + size <= settings.transactionBytes
     }
 
@@ -80,18 +80,18 @@ final class MixedTransaction {
         case reply([UInt8])
         case run(Transaction.Queued)
         /// Complete this EXEC.
-        case finish(CommandInHand)
+        case finish(CurrentCommand)
     }
 
     private var queue: ArraySlice<Transaction.Queued>
     private var keyReplies: ArraySlice<[UInt8]>
-    private let exec: CommandInHand
+    private let exec: CurrentCommand
     private var isAdvancing = false
     /// The offset of the current command's reply within the reply to EXEC.
     private(set) var mark = 0
 
     /// `keyReplies` are the replies to the commands on keys, in order.
-    init(_ queue: [Transaction.Queued], keyReplies: [[UInt8]], exec: CommandInHand) {
+    init(_ queue: [Transaction.Queued], keyReplies: [[UInt8]], exec: CurrentCommand) {
         self.queue = queue[...]
         self.keyReplies = keyReplies[...]
         self.exec = exec

@@ -17,13 +17,13 @@ enum Wait {
     /// The cluster's answer to a change of users.
     case users
     /// Capacity for the next part of a long command.
-    case room(send: () -> Void)
+    case capacity(send: () -> Void)
     /// The next tick, to continue a long-running operation.
     case tick(step: () -> Void)
     /// The end of CLIENT PAUSE.
     case pause
     /// The chance to send the next part of an RDB file.
-    case export(KeyExport, mark: [UInt8])
+    case export(KeyExport, delimiter: [UInt8])
     /// WAIT. The query is nil between two polls of the owners.
     case replicas(ReplicaWait, KeyQuery?)
 }

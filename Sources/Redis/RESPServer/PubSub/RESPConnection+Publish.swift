@@ -12,7 +12,7 @@ extension RESPConnection {
         let answer = arguments[1].withUnsafeBytes { name in
             arguments[2].withUnsafeBytes { payload in offer(kind, name, payload) }
         }
-        guard let answer else { return expectAnswer(commandInHand, bytes: arguments[2].count) }
+        guard let answer else { return expectAnswer(currentCommand, bytes: arguments[2].count) }
         write(answer)
     }
 
@@ -23,11 +23,11 @@ extension RESPConnection {
         else { return false }
         noteTaken(command)
         let answer = offer(
-            table.rows[command.row].traits.contains(.sharded) ? .shard : .channel,
+            registry.rows[command.row].traits.contains(.sharded) ? .shard : .channel,
             command[1],
             command[2]
         )
-        var taken = CommandInHand(row: command.row, started: shard.now)
+        var taken = CurrentCommand(row: command.row, started: shard.now)
         if let answer, !pipeline.isPublishing {
             write(answer)
             finishPublish(taken)
@@ -65,7 +65,7 @@ extension RESPConnection {
     }
 
     /// Adds the publish that was just offered to those in flight, because it or an earlier one has no answer yet.
-    private func expectAnswer(_ command: CommandInHand, bytes: Int, _ answer: Result<Int, RequestError>? = nil) {
+    private func expectAnswer(_ command: CurrentCommand, bytes: Int, _ answer: Result<Int, RequestError>? = nil) {
         pipeline.launchPublish(command, bytes: bytes, answer: answer, &shard.budget)
         // In RESP3, a client gets its own message after the reply to its publish.
         if isSubscriber { holdMessages() }
@@ -76,7 +76,7 @@ extension RESPConnection {
         case .success(let count): reply.integer(count)
         case .failure(.notStored):
             reply.error("ERR invalid channel: its name has 1 to \(settings.channelBytes) bytes and is not reserved")
-        case .failure(let error): reply.error(RESPConnection.channelText(of: error))
+        case .failure(let error): reply.error(RESPConnection.channelErrorText(of: error))
         }
     }
 
@@ -84,10 +84,10 @@ extension RESPConnection {
         guard pipeline.answerPublish(request, result) else { return }
         while let (command, answer) = pipeline.nextPublish(&shard.budget) {
             // Delivery is at most once. An error would make the client retry a publish that is in doubt.
-            if case .failure(let error) = answer, !error.isDefinite { return closeUnknown() }
+            if case .failure(let error) = answer, !error.isDefinite { return closeInDoubt() }
             write(answer)
             if mixedTransaction != nil {
-                commandInHand = command
+                currentCommand = command
                 return completeCommand()
             }
             finishPublish(command)
@@ -96,7 +96,7 @@ extension RESPConnection {
         proceed()
     }
 
-    private func finishPublish(_ command: CommandInHand) {
+    private func finishPublish(_ command: CurrentCommand) {
         let microseconds = (shard.now - command.started).nanoseconds / 1000
         shard.metrics.count(command.row, microseconds: microseconds, reply: reply.bytes)
         noteSlow(microseconds, command.arguments)
@@ -116,13 +116,13 @@ extension RESPConnection {
         )
     }
 
-    static func channelText(of error: RequestError) -> String {
+    static func channelErrorText(of error: RequestError) -> String {
         switch error {
         case .tooManySubscriptions: "ERR too many subscriptions"
         case .busy: "LOADING too much is in flight, nothing was done"
         case .noQuorum: "LOADING no quorum for this channel, nothing was done"
         case .keyed: "ERR the channel is a keyed room, which does not accept PUBLISH"
-        case .noRoom: RESPConnection.noRoom
+        case .noRoom: RESPConnection.diskFull
         case .messageTooLarge(let limit): ChannelLimits.refusal(limit: limit)
         case .refused(.limitReached):
             "ERR the channel is new and its partition has limits.rooms_per_partition rooms in use, nothing was done"
@@ -146,7 +146,7 @@ extension RESPConnection {
         case .success(let answer):
             write(answer)
             if reply.bytes.isEmpty { fail("ERR no answer") }
-        case .failure(let error): fail(RESPConnection.channelText(of: error))
+        case .failure(let error): fail(RESPConnection.channelErrorText(of: error))
         }
         completeCommand()
     }

@@ -113,7 +113,7 @@ extension RESPConnection {
     func subscribed(_ request: UInt64, _ room: RoomName, _ result: Result<Hubs.SubscribeResult, RequestError>) {
         var error: String?
         if case .failure(let failure) = result, failure != .alreadySubscribed {
-            error = RESPConnection.channelText(of: failure)
+            error = RESPConnection.channelErrorText(of: failure)
         }
         guard case .acknowledgements(let acknowledgements) = pipeline.awaited, acknowledgements.kind != .pattern,
             acknowledgements.answer(request, error: error)

@@ -6,7 +6,7 @@ import RESP
 import Rooms
 
 /// The patterns that connections of a shard are subscribed to.
-struct PatternTable {
+struct PatternIndex {
     struct Row {
         var glob: Glob
         /// Sessions, in the order of their subscriptions.

@@ -45,7 +45,7 @@ extension RESPConnection {
         if isOn {
             if !isBroadcast, !prefixes.isEmpty { return fail("ERR PREFIX option requires BCAST mode to be enabled") }
             if let error = tracking.refusal(of: wanted, isBoth: isOptIn && isOptOut) { return fail(error) }
-            let command = table.commands[commandInHand.row].subcommand(arguments[1])
+            let command = registry.commands[currentCommand.row].subcommand(arguments[1])
             if let refusal = command?.refusal(arguments, clusterLevel: shard.broker.featureLevel) {
                 return fail(refusal)
             }
@@ -105,7 +105,7 @@ extension RESPConnection {
     /// Remembers the keys of a command whose reply the client may cache. Called before the command is sent, so that no
     /// change after it is missed. Keys that a script reads without naming them are not known here.
     func rememberReads(_ row: Int, _ call: @autoclosure () -> [[UInt8]]) {
-        let command = table.commands[row]
+        let command = registry.commands[row]
         guard tracking.wantsReads, command.flags.contains(.readonly) || command.group == .scripting else {
             return
         }
@@ -124,15 +124,15 @@ extension RESPConnection {
 
     /// CLIENT CACHING applies to the next command, or to all commands of a transaction.
     func forgetChoice(_ row: Int) {
-        if tracking.hasChosen, !transaction.isOpen, table.commands[row].name != "client" { tracking.forgetChoice() }
+        if tracking.hasChosen, !transaction.isOpen, registry.commands[row].name != "client" { tracking.forgetChoice() }
     }
 
     /// Returns the keys that the commands of a batch in flight name.
     func keysNamed(by request: UInt64) -> Set<[UInt8]> {
         var named: Set<[UInt8]> = []
         for call in pipeline.batch(inFlight: request)?.calls ?? [] {
-            guard let row = call[0].withUnsafeBytes({ table.find($0) }) else { continue }
-            for key in table.commands[row].keyPositions(call) ?? [] { named.insert(call[key.index]) }
+            guard let row = call[0].withUnsafeBytes({ registry.find($0) }) else { continue }
+            for key in registry.commands[row].keyPositions(call) ?? [] { named.insert(call[key.index]) }
         }
         return named
     }

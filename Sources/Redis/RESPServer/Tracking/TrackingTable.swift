@@ -82,7 +82,7 @@ struct TrackingTable {
         prefixLengths[prefix.count] = left > 0 ? left : nil
     }
 
-    private func hearsOfReads(_ client: Client) -> Bool {
+    private func tracksReads(_ client: Client) -> Bool {
         if case .reads = interests[client] { true } else { false }
     }
 
@@ -90,7 +90,7 @@ struct TrackingTable {
 
     /// Records that the client is about to read the key.
     mutating func remember(_ key: [UInt8], for client: Client) {
-        assert(hearsOfReads(client), "only such clients' reads are remembered")
+        assert(tracksReads(client), "only such clients' reads are remembered")
         if readers[key] == nil {
             lastArrival += 1
             readers[key] = Readers(arrival: lastArrival)
@@ -136,7 +136,7 @@ struct TrackingTable {
     /// because it keeps its cached value and must be notified of the next change.
     private mutating func takeReaders(of key: [UInt8], sparing spared: Client? = nil, _ notices: inout [Notice]) {
         guard let row = readers.removeValue(forKey: key) else { return }
-        for client in row.clients.sorted() where client != spared && hearsOfReads(client) {
+        for client in row.clients.sorted() where client != spared && tracksReads(client) {
             notices.append(Notice(client: client, keys: [key]))
         }
         itemCount -= row.clients.count

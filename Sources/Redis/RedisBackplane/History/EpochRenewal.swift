@@ -91,16 +91,16 @@ struct EpochRenewal {
             let end = StreamPosition.id(Position(epoch: epoch.number, offset: epoch.start))
             // From now on, the server refuses an XADD to the old epoch.
             commands.append(RESPCommand("XSETID", key, RESPArgument(end.description)))
-            commands.append(group("SETID", StreamPosition.epochGroup, epoch.mark))
+            commands.append(group("SETID", StreamPosition.epochGroup, epoch.groupID))
             let kept = stream.isOverrun ? 0 : Self.formerEpochLimit
             for epoch in old.epochs.dropLast().dropLast(max(0, kept - 1)) {
                 commands.append(group("DESTROY", former(epoch)))
             }
-            if kept > 0 { commands.append(group("CREATE", former(old.current), old.current.mark)) }
+            if kept > 0 { commands.append(group("CREATE", former(old.current), old.current.groupID)) }
         }
         if !history.id.isEmpty, stream.history != history.id || epoch != old.current {
             if let known = stream.history { commands.append(group("DESTROY", StreamPosition.historyGroups + known)) }
-            commands.append(group("CREATE", StreamPosition.historyGroups + history.id, epoch.mark))
+            commands.append(group("CREATE", StreamPosition.historyGroups + history.id, epoch.groupID))
         }
         return commands
     }

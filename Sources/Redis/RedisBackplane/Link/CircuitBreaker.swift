@@ -51,7 +51,7 @@ package struct CircuitBreaker: Sendable {
     }
 
     /// Allows the next attempt immediately.
-    package mutating func hurry(at now: Instant) { opensUntil = min(opensUntil, now) }
+    package mutating func retryNow(at now: Instant) { opensUntil = min(opensUntil, now) }
 }
 
 /// Exponential backoff with jitter, so that the nodes do not all reconnect at the same time after a server has failed.

@@ -59,7 +59,7 @@ final class LinkMonitor {
         probeSentAt = nil
     }
 
-    func skipBackoff() { context.link.hurry(at: context.now) }
+    func skipBackoff() { context.link.retryNow(at: context.now) }
 
     private func reportBreaker() {
         guard context.link.breaker.state != reportedBreakerState else { return }

@@ -71,10 +71,10 @@ package struct LinkState: Sendable {
     }
 
     /// A server is known to be available again. The next attempt is due immediately, and the backoff is reset.
-    package mutating func hurry(at now: Instant) {
+    package mutating func retryNow(at now: Instant) {
         guard phase == .down else { return }
         backoff.reset()
         nextAttempt = now
-        breaker.hurry(at: now)
+        breaker.retryNow(at: now)
     }
 }

@@ -6,7 +6,7 @@ import Rooms
 /// Messages with tags, their own time to live, or binary data do not fit this form. They are sent as an object
 /// `{"vencejo":{…},"data":…}`. A message that starts like such an object is wrapped too.
 package enum ChannelPayload {
-    private static let mark = Array(#"{"vencejo":"#.utf8)
+    private static let envelopePrefix = Array(#"{"vencejo":"#.utf8)
 
     /// The namespace's time to live is omitted, because receivers add `policyTimeToLive` themselves.
     package static func encode(_ body: ArraySlice<UInt8>, policyTimeToLive: UInt64) -> [UInt8] {
@@ -14,9 +14,9 @@ package enum ChannelPayload {
         let form = message.isJSON ? PayloadForm.json : PayloadForm.classifyOpaque(message.payload)
         let ttl = message.timeToLive == policyTimeToLive ? 0 : message.timeToLive
         var out: [UInt8] = []
-        let isPlain = ttl == 0 && message.tags.isEmpty && form == .json && !message.payload.starts(with: mark)
+        let isPlain = ttl == 0 && message.tags.isEmpty && form == .json && !message.payload.starts(with: envelopePrefix)
         if !isPlain {
-            out += mark
+            out += envelopePrefix
             out.append(UInt8(ascii: "{"))
             var isFirst = true
             func name(_ text: String) {
@@ -49,7 +49,9 @@ package enum ChannelPayload {
 
     /// Converts a payload from any publisher to a message body. If it is not JSON, it is text or binary data.
     package static func decode(_ payload: [UInt8], policyTimeToLive: UInt64) -> [UInt8] {
-        if payload.starts(with: mark), let message = unwrap(payload, policyTimeToLive) { return message.encoded() }
+        if payload.starts(with: envelopePrefix), let message = unwrap(payload, policyTimeToLive) {
+            return message.encoded()
+        }
         return MessageBody(
             payload: payload[...],
             isJSON: PayloadForm.classify(payload[...]) == .json,

@@ -6,7 +6,7 @@ import Rooms
 /// Serves best-effort rooms from Pub/Sub channels, and falls back to local delivery while Redis is unavailable.
 final class PubSubRooms {
     private let context: BackplaneContext
-    private var subscriptions = SubscriptionTable()
+    private var subscriptions = SubscriptionRegistry()
     /// One pattern subscription covers all rooms. False if the settings or the server do not allow it.
     private var usesPattern: Bool
     /// The hubs with subscribers, for each room.
@@ -80,7 +80,7 @@ final class PubSubRooms {
     }
 
     /// Handles the confirmation of a subscription. Returns false if none was expected.
-    func onSubscribed(_ kind: SubscriptionTable.Kind, _ name: [UInt8]) -> Bool {
+    func onSubscribed(_ kind: SubscriptionRegistry.Kind, _ name: [UInt8]) -> Bool {
         guard subscriptions.acknowledged(kind, name) else { return false }
         confirmRegistrations(on: name)
         return true
@@ -170,7 +170,7 @@ final class PubSubRooms {
 
     func onMessage(channel: [UInt8], payload: [UInt8]) {
         context.counters.received += 1
-        queue.heard(channel: channel, payload: payload)
+        queue.received(channel: channel, payload: payload)
         guard let room = context.names.room(of: channel) else { return }
         let policy = context.policy(for: room)
         guard !policy.deliveryClass.isLogged else {

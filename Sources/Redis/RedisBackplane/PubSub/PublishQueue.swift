@@ -102,7 +102,7 @@ package struct PublishQueue: Sendable {
 
     /// This node has received a message. The server publishes in the order of the commands, so it can only be the first
     /// sent message that this node has not received yet.
-    package mutating func heard(channel: [UInt8], payload: [UInt8]) {
+    package mutating func received(channel: [UInt8], payload: [UInt8]) {
         while nextEcho < sent.count, !sent[nextEcho].expectsEcho { nextEcho += 1 }
         guard nextEcho < sent.count, sent[nextEcho].channel == channel, sent[nextEcho].payload == payload else {
             return

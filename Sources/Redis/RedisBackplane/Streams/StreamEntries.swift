@@ -84,7 +84,7 @@ package struct StreamHead: Equatable, Sendable {
     package let history: String?
     /// The last generated id, even if no entry has it any more.
     package let last: StreamID
-    private var places: [(consumer: [UInt8], id: StreamID)] = []
+    private var cursorIDs: [(consumer: [UInt8], id: StreamID)] = []
     /// By the name of the group.
     private var attempts: [[UInt8]: StreamID] = [:]
 
@@ -116,7 +116,7 @@ package struct StreamHead: Equatable, Sendable {
             } else if name.starts(with: RedisNames.attemptsGroup([])) {
                 attempts[Array(name)] = id
             } else if name.starts(with: RedisNames.group([])) {
-                places.append((Array(name.dropFirst(RedisNames.group([]).count)), id))
+                cursorIDs.append((Array(name.dropFirst(RedisNames.group([]).count)), id))
             }
         }
         guard let current else { return nil }
@@ -137,10 +137,10 @@ package struct StreamHead: Equatable, Sendable {
 
     /// The last offset that each named consumer has acknowledged. With `isOfFormerEpoch`, messages may be missing,
     /// because the cursor belongs to another numbering, or to messages that were lost.
-    package var cursors: [Cursor] { places.map(cursor) }
+    package var cursors: [Cursor] { cursorIDs.map(cursor) }
 
     package func cursor(of consumer: [UInt8]) -> (offset: UInt64, isOfFormerEpoch: Bool)? {
-        places.first { $0.consumer == consumer }.map(cursor).map { ($0.offset, $0.isOfFormerEpoch) }
+        cursorIDs.first { $0.consumer == consumer }.map(cursor).map { ($0.offset, $0.isOfFormerEpoch) }
     }
 
     /// Failed attempts to deliver a lost message do not count against the message that now has its offset.
@@ -148,12 +148,12 @@ package struct StreamHead: Equatable, Sendable {
         guard let id = attempts[RedisNames.attemptsGroup(consumer)] else { return .zero }
         let failures = StreamPosition.failures(id)
         let message = StreamPosition.id(Position(epoch: id.milliseconds, offset: failures.offset))
-        return lineage.place(at: message)?.isCut == false ? failures : .zero
+        return lineage.resolveCursor(at: message)?.isTruncated == false ? failures : .zero
     }
 
     private func cursor(_ row: (consumer: [UInt8], id: StreamID)) -> Cursor {
-        guard let place = lineage.place(at: row.id) else { return (row.consumer, head.first - 1, true) }
-        return (row.consumer, place.offset, place.isCut)
+        guard let resolved = lineage.resolveCursor(at: row.id) else { return (row.consumer, head.first - 1, true) }
+        return (row.consumer, resolved.offset, resolved.isTruncated)
     }
 }
 

@@ -19,7 +19,7 @@ package struct StreamLineage: Equatable, Sendable {
         }
 
         /// The epoch as the last-delivered id of a consumer group, which is how epochs are stored.
-        package var mark: StreamID { StreamID(number, start) }
+        package var groupID: StreamID { StreamID(number, start) }
     }
 
     /// Never empty. The last one is the current epoch.
@@ -60,9 +60,9 @@ package struct StreamLineage: Equatable, Sendable {
         return id.sequence + 1
     }
 
-    /// Returns the offset that a cursor at `id` has reached. `isCut` means that its consumer has seen messages that
-    /// were lost. Returns nil if the cursor belongs to another numbering.
-    package func place(at id: StreamID) -> (offset: UInt64, isCut: Bool)? {
+    /// Returns the offset that a cursor at `id` has reached. `isTruncated` means that its consumer has seen messages
+    /// that were lost. Returns nil if the cursor belongs to another numbering.
+    package func resolveCursor(at id: StreamID) -> (offset: UInt64, isTruncated: Bool)? {
         for (index, epoch) in epochs.enumerated() {
             guard let offset = StreamPosition.offset(id, epoch: epoch.number) else { continue }
             let end = index + 1 < epochs.count ? epochs[index + 1].start : .max

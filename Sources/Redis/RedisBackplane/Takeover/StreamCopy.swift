@@ -8,7 +8,7 @@ package struct StreamCopy: Sendable {
     private static let page = 100
     private static let partBytes = 256 << 10
     /// The largest gap that is filled with placeholders. Messages before a larger gap are dropped.
-    private static let holeMax: UInt64 = 4096
+    private static let gapLimit: UInt64 = 4096
 
     package let room: RoomName
     private let key: [UInt8]
@@ -106,11 +106,11 @@ package struct StreamCopy: Sendable {
         }
         func skip(to offset: UInt64) {
             hasGaps = hasGaps || offset > next
-            if offset - next > StreamCopy.holeMax {
+            if offset - next > StreamCopy.gapLimit {
                 next = offset
                 parts.append(RoomPart(room: room, epoch: epoch, first: next))
             }
-            while next < offset { add(StreamCopy.gone) }
+            while next < offset { add(StreamCopy.placeholder) }
         }
         let began = next
         for entry in (page.elements ?? []).compactMap(StreamEntry.init) {
@@ -129,5 +129,5 @@ package struct StreamCopy: Sendable {
 
     /// The placeholder for a deleted message. It has already expired, so it is never delivered, and only shows up in
     /// the history, as null.
-    private static let gone = MessageBody(payload: Array("null".utf8)[...], timeToLive: 1).encoded()[...]
+    private static let placeholder = MessageBody(payload: Array("null".utf8)[...], timeToLive: 1).encoded()[...]
 }

@@ -22,7 +22,7 @@ struct RESPListeners: Sendable {
             guard let (listenerRole, what) = listenerRole(of: configured.kind) else { continue }
             let port = configured.port
             let settings = RESPListenerSettings(
-                listenerRole: listenerRole,
+                kind: listenerRole,
                 port: port,
                 address: own.host,
                 proxiesKeys: listenerRole != .cluster || !configuration.resp.clusterRedirects

@@ -20,21 +20,21 @@ extension RealProcesses {
         }
 
         private static func ask(_ node: ProcessCluster.Node) async throws -> Told {
-            let listenerRole = try await RedisSocket.connect(node.respCluster)
-            defer { listenerRole.close() }
+            let clusterClient = try await RedisSocket.connect(node.respCluster)
+            defer { clusterClient.close() }
             var slots: Set<Int> = []
-            for row in try await listenerRole.call("CLUSTER", "SLOTS").elements ?? [] {
+            for row in try await clusterClient.call("CLUSTER", "SLOTS").elements ?? [] {
                 for node in (row.elements ?? []).dropFirst(2) {
                     if let port = node.elements?[1].number { slots.insert(Int(port)) }
                 }
             }
             var shards: Set<Int> = []
-            for shard in try await listenerRole.call("CLUSTER", "SHARDS").elements ?? [] {
+            for shard in try await clusterClient.call("CLUSTER", "SHARDS").elements ?? [] {
                 for row in field("nodes", of: shard)?.elements ?? [] {
                     if let port = field("port", of: row)?.number { shards.insert(Int(port)) }
                 }
             }
-            let lines = try await listenerRole.call("CLUSTER", "NODES").text ?? ""
+            let lines = try await clusterClient.call("CLUSTER", "NODES").text ?? ""
             let nodes = lines.split(separator: "\n").compactMap { line in
                 line.split(separator: " ").dropFirst().first?.split(separator: "@").first?.split(separator: ":").last
                     .flatMap { Int($0) }

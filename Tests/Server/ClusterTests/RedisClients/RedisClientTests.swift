@@ -80,10 +80,10 @@ extension RealProcesses {
                 if isCluster {
                     // It asks once who has which slots, of every node.
                     for node in cluster.nodes {
-                        let listenerRole = try await RedisSocket.connect(node.respCluster)
+                        let clusterClient = try await RedisSocket.connect(node.respCluster)
                         #expect(
                             try await eventually(within: 30) {
-                                try await listenerRole.call("CLUSTER", "SLOTS").elements?.isEmpty == false
+                                try await clusterClient.call("CLUSTER", "SLOTS").elements?.isEmpty == false
                             }
                         )
                     }

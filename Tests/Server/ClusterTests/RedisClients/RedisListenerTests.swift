@@ -148,10 +148,10 @@ extension RealProcesses {
                         let name = status.partitions.first { $0.id == first + key }?.owner
                         return cluster.nodes.first { $0.id == name }?.respCluster ?? 0
                     }
-                    let listenerRole = try await RedisSocket.connect(node.respCluster)
-                    defer { listenerRole.close() }
+                    let clusterClient = try await RedisSocket.connect(node.respCluster)
+                    defer { clusterClient.close() }
                     var slots = [Int](repeating: 0, count: 4)
-                    for row in try await listenerRole.call("CLUSTER", "SLOTS").elements ?? [] {
+                    for row in try await clusterClient.call("CLUSTER", "SLOTS").elements ?? [] {
                         let parts = row.elements ?? []
                         guard parts.count > 2, let low = parts[0].number, let high = parts[1].number else { continue }
                         let port = parts[2].elements?[1].number ?? 0

@@ -91,7 +91,7 @@ final class RedisClient: Client, StreamClient {
         parser = RESPReplyParser()
         rest = []
         simulation.atEdge(of: connection, after: chance.microseconds(20...1500)) {
-            let listener = RESPListenerSettings(listenerRole: .standalone, port: 6379)
+            let listener = RESPListenerSettings(kind: .standalone, port: 6379)
             made.accepted(by: $0.redis.accept(made, listener, address: "10.0.0.1:1", isShort: false))
         }
         return made

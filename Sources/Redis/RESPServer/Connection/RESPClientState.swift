@@ -1,7 +1,7 @@
 import Primitives
 
 /// A client's identity and per-connection settings.
-struct ClientFacts {
+struct RESPClientState {
     /// What a client can turn on. RESET turns it off again.
     struct Switches: OptionSet {
         let rawValue: UInt8
@@ -12,7 +12,7 @@ struct ClientFacts {
         /// READONLY, on the cluster listener.
         static let readsReplicas = Switches(rawValue: 1 << 3)
         /// `REPLCONF rdb-only`: the client wants an RDB file without the replication stream. It survives RESET.
-        static let wantsFileOnly = Switches(rawValue: 1 << 4)
+        static let rdbOnly = Switches(rawValue: 1 << 4)
     }
 
     /// Unique in the node (CLIENT ID).
@@ -26,7 +26,7 @@ struct ClientFacts {
     private(set) var libraryVersion: [UInt8] = []
     private(set) var database = 0
     private var switches: Switches = []
-    private(set) var lastHeard: Instant
+    private(set) var lastActivity: Instant
     /// The row of the last command in the `CommandRegistry`, and its subcommand in lower case.
     private(set) var lastCommand: Int?
     private(set) var lastSubcommand = ""
@@ -37,17 +37,17 @@ struct ClientFacts {
         user = defaultUser
         isAuthenticated = defaultUser.isOpen
         created = now
-        lastHeard = now
+        lastActivity = now
     }
 
-    mutating func wasHeard(at now: Instant) { lastHeard = now }
+    mutating func recordActivity(at now: Instant) { lastActivity = now }
 
-    mutating func hasSent(_ row: Int) {
+    mutating func recordCommand(_ row: Int) {
         lastCommand = row
         if !lastSubcommand.isEmpty { lastSubcommand = "" }
     }
 
-    mutating func hasSent(_ row: Int, subcommand: [UInt8]) {
+    mutating func recordCommand(_ row: Int, subcommand: [UInt8]) {
         lastCommand = row
         lastSubcommand = String(decoding: subcommand, as: UTF8.self).lowercased()
     }
@@ -79,7 +79,7 @@ struct ClientFacts {
     /// Returns an error if the name is not allowed.
     mutating func setName(_ name: [UInt8], limit: Int) -> String? {
         if name.count > limit { return "ERR client name too long" }
-        guard ClientFacts.isWord(name) else {
+        guard RESPClientState.isWord(name) else {
             return "ERR Client names cannot contain spaces, newlines or special characters."
         }
         self.name = name
@@ -88,7 +88,7 @@ struct ClientFacts {
 
     /// CLIENT SETINFO. Returns an error if the option or its value is not allowed.
     mutating func setLibrary(_ option: String, to value: [UInt8]) -> String? {
-        guard value.count <= 256, ClientFacts.isWord(value) else {
+        guard value.count <= 256, RESPClientState.isWord(value) else {
             return "ERR \(option.lowercased()) cannot contain spaces, newlines or special characters."
         }
         switch option.lowercased() {
@@ -108,6 +108,6 @@ struct ClientFacts {
         isAuthenticated = defaultUser.isOpen
         name = []
         database = 0
-        switches.formIntersection(.wantsFileOnly)
+        switches.formIntersection(.rdbOnly)
     }
 }

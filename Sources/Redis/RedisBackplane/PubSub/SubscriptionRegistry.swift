@@ -3,7 +3,7 @@ import RESP
 /// The channels and patterns that this node subscribes to, and whether the server has confirmed them.
 ///
 /// Entries keep their slots, so that the order of the commands does not depend on a hash table.
-package struct SubscriptionTable: Sendable {
+package struct SubscriptionRegistry: Sendable {
     package enum Kind: Sendable {
         case channel, pattern
     }
@@ -82,8 +82,8 @@ package struct SubscriptionTable: Sendable {
         for (kind, name) in [(Kind.channel, "SUBSCRIBE"), (.pattern, "PSUBSCRIBE")] {
             var rest = (names[kind] ?? [])[...]
             while !rest.isEmpty {
-                commands.append(RESPCommand([RESPArgument(name)] + rest.prefix(SubscriptionTable.batch)))
-                rest = rest.dropFirst(SubscriptionTable.batch)
+                commands.append(RESPCommand([RESPArgument(name)] + rest.prefix(SubscriptionRegistry.batch)))
+                rest = rest.dropFirst(SubscriptionRegistry.batch)
             }
         }
         return commands

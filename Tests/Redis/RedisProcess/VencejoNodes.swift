@@ -11,7 +11,7 @@ extension RedisProcess {
 
     /// Creates the nodes of a cluster without starting them. They are real processes whose keys survive `kill`. `port`
     /// returns free ports.
-    public static func shims(_ count: Int = 1, password: String = "", port: () -> Int) throws -> [RedisProcess] {
+    public static func vencejoNodes(_ count: Int = 1, password: String = "", port: () -> Int) throws -> [RedisProcess] {
         var text = """
             [cluster]
             name = "shim"
