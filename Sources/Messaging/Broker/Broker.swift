@@ -234,7 +234,7 @@ package final class Broker {
 
     // MARK: Other nodes and shards
 
-    /// - Parameter waiting: the bytes that wait for the link. Without it, the link takes everything.
+    /// - Parameter waiting: the bytes queued on the link. Nil means that the link has no limit.
     package func onPeerUp(_ node: NodeID, waiting: (any SharedCount)? = nil) {
         peerMonitor.linkCameUp(to: node, waiting: waiting)
     }
@@ -301,14 +301,14 @@ package final class Broker {
 
     // MARK: Disk and memory
 
-    /// Takes whether this node's memory is almost full.
+    /// Records whether this node's memory is almost full.
     package func onMemory(isShort: Bool) {
         guard isShort != context.isShortOfMemory else { return }
         context.isShortOfMemory = isShort
         timekeeper.broadcastPulse()
     }
 
-    /// Takes the condition of the disk that holds the log.
+    /// Records the condition of the disk that holds the log.
     package func onDisk(_ condition: DiskCondition) {
         guard condition != context.disk else { return }
         let hadSpace = context.disk != .full
@@ -332,7 +332,7 @@ package final class Broker {
     /// Cancels `resign`. The node may lead again, and other nodes return the leaderships for which it is preferred.
     package func standAgain() { leaderships.standAgain() }
 
-    /// The number of groups that this node leads and that another node could take over at once.
+    /// The number of groups that this node leads and that another node could take over immediately.
     package var leadershipsToHandOver: Int { leaderships.left }
 
     /// Saves the key partitions of this shard even if no snapshot is due. Returns the groups that are being saved.

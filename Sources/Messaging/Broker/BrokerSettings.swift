@@ -64,25 +64,25 @@ package struct BrokerSettings: Sendable {
 
     package var dataRaft = RaftSettings()
     package var controlRaft = RaftSettings()
-    /// How long the followers of a partition elect nobody after its owner has asked them for a read. This is no
-    /// setting of cluster.toml, because owners rely on what other nodes use. A failover may take this much longer.
+    /// How long a follower withholds its vote after it has confirmed a read for the owner. It cannot be set in
+    /// cluster.toml, because an owner relies on all nodes using the same value. A failover may take this much longer.
     package var leasePromise = Interval.milliseconds(20)
     /// The length of one Raft tick.
     package var raftTick = Interval.milliseconds(50)
     package var keepalive = Interval.milliseconds(100)
     /// A peer that was silent for this long is suspected, and the groups that it led may elect another leader.
     package var suspectAfter = Interval.milliseconds(400)
-    /// A replica of rank r campaigns r times this after the hint.
+    /// A replica of rank r campaigns r times this after the leader is suspected.
     package var rankDelay = Interval.milliseconds(60)
     package var ownersInterval = Interval.seconds(1)
-    /// A partition that had no owner for this long refuses guaranteed publishes at once.
+    /// A partition that had no owner for this long refuses guaranteed publishes immediately.
     package var degradedAfter = Interval.milliseconds(1500)
     /// A request that a reachable owner has not answered for this long is sent again: the request or its answer may be
     /// lost.
     package var resendAfter = Interval.seconds(2)
     package var cursorFlush = Interval.seconds(1)
     package var housekeeping = Interval.seconds(30)
-    /// A room without messages and subscribers ends after this time, or at once when rooms become scarce.
+    /// A room without messages and subscribers is deleted after this time, or immediately near the room limit.
     package var vacancy = Interval.seconds(60)
     /// Expired data leaves the disk within a few times this, even in idle partitions.
     package var cleanup = Interval.seconds(120)
@@ -92,12 +92,12 @@ package struct BrokerSettings: Sendable {
     package var moveBytes = 128 << 10
     /// Nodes register their rooms within this time when there is a new owner, or a new link to it.
     package var registrationTime = Interval.seconds(5)
-    /// A node that was not heard for this long loses its members in rooms with presence. A link that was only reset is
-    /// back before.
+    /// A node that was silent for this long loses its members in rooms with presence. A link that was only reset
+    /// recovers sooner than that.
     package var presenceGrace: Interval { max(.seconds(3), suspectAfter * 2) }
     /// A message about presence that is not answered for this long is sent again.
     package var presenceResend = Interval.milliseconds(500)
-    /// How many more changes than two for each member may wait for a node, before it is told all members instead.
+    /// If more changes are queued for a node than this plus two per member, it is sent the full list instead.
     package var presenceBacklog = 65_536
     /// The room that gets the events of connections. Nil: there is none.
     package var lifecycleRoom: RoomName?
@@ -115,14 +115,14 @@ package struct BrokerSettings: Sendable {
     package var loadRule = LoadRule()
     /// How often the control leader and the leaders of groups compare the cluster with its target state.
     package var controlInterval = Interval.milliseconds(200)
-    /// The disk lost records, and nobody knows whose. A replica without data may therefore have voted and acknowledged
-    /// entries earlier. It does neither until its leader has sent it everything.
+    /// The disk lost records, and it is unknown which groups they belonged to. A replica without data may therefore
+    /// have voted and acknowledged entries earlier. It does neither until its leader has sent it everything.
     package var hasLostRecords = false
-    /// The logs on the disk that may lack their ends. Until their replicas have caught up with a leader, they vote only
-    /// together with all others.
+    /// The logs on the disk that may have lost their tails. Until their replicas have caught up with a leader, they
+    /// vote only together with all others.
     package var doubt = LogDoubt.none
-    /// After a loss of power that the sync policy allows, a replica trusts its log again if no other has more to offer
-    /// for this long.
+    /// After a power failure that the sync policy allows, a replica trusts its log again if no more complete replica
+    /// has appeared within this time.
     package var doubtTimeout = Interval.seconds(10)
     /// A node that starts does not elect leaders without the others for this long. They may have more than it has, for
     /// example after a restore from images.
@@ -137,9 +137,9 @@ package struct BrokerSettings: Sendable {
     /// The most replicas that all shards fill together, and their count. Nil if the shard is on its own.
     package var parallelSyncsPerNode = Int.max
     package var nodeSyncs: (any BoundedCount)?
-    /// The least time between the starts of two fillings on this shard, if the first was of `syncBytes` or more.
+    /// The minimum time between the starts of two fills on this shard, if the first was of `syncBytes` or more.
     package var syncInterval = Interval.milliseconds(500)
-    /// After a smaller replica, the next filling starts sooner in proportion, but no sooner than after a tenth of the
+    /// After a smaller replica, the next fill starts sooner in proportion, but no sooner than after a tenth of the
     /// interval. Even an empty replica costs syncs, membership changes and leadership changes, and these delay live
     /// traffic.
     package var syncBytes = 1 << 20
@@ -161,7 +161,7 @@ package struct BrokerSettings: Sendable {
     package var batchBytes = 128 << 10
     /// While a partition has this many uncommitted entries, further publishes are gathered for the next one.
     package var entriesInFlight: UInt64 = 1
-    /// Applying so many bytes takes longer than a turn of the loop, so that new entries are sent and written first.
+    /// Applying this many bytes takes longer than a turn of the loop, so new entries are sent and written first.
     package var longApplyBytes = 2048
     package var fetchBytes = 256 << 10
     package var pendingFetches = 65_536
@@ -190,11 +190,11 @@ package struct BrokerSettings: Sendable {
     /// The memory limit for keys that this node's file asks for.
     package var keyMemory = MemoryLimit()
     package var keyCategories = KeyCategories()
-    /// A command on keys that visits this many elements runs on another thread. So many take a few milliseconds.
+    /// A command on keys that visits this many elements runs on another thread. That many take a few milliseconds.
     package var slowElements = 20_000
     /// False for a node that only shows what a backup contains. Its scheduled messages and its tables stay as they are.
     package var publishesByItself = true
-    /// The highest feature level that this program supports.
+    /// The highest feature level that this version supports.
     package var featureLevel = FeatureLevel.newest
     /// The feature level that the cluster had agreed on when this node last ran.
     package var agreedFeatureLevel: UInt16 = FeatureLevel.initial
@@ -203,7 +203,7 @@ package struct BrokerSettings: Sendable {
     package var planted: PlantedBug?
 
     /// The control leader does not raise the cluster's feature level above this. Operators can hold it back while they
-    /// try a new release, because older programs can no longer join once it is raised.
+    /// try a new release, because older versions can no longer join once it is raised.
     package var highestFeatureLevel = UInt16.max
 
     package enum KeyAck: Sendable {
@@ -217,7 +217,7 @@ package struct BrokerSettings: Sendable {
     package enum PlantedBug: Sendable {
         /// A state restored from a snapshot lacks its producers.
         case forgetProducers
-        /// A new leader serves at once, and answers linearizable reads without asking a majority.
+        /// A new leader serves immediately, and answers linearizable reads without asking a majority.
         case serveBeforeNoop
         /// Followers vote although the owner still has its lease.
         case breakPromise

@@ -27,7 +27,7 @@ final class ShardContext {
     var shared: SharedSettings
     var peers: PeerList
     var links = LinkQueues()
-    /// The logs whose ends may be missing on this node's disk, until they have caught up with their leaders.
+    /// The logs whose tails may be missing on this node's disk, until they have caught up with their leaders.
     private(set) var doubt: LogDoubt
     /// The condition of this node's disk.
     var disk = DiskCondition.well
@@ -109,12 +109,12 @@ final class ShardContext {
 
     func tell(_ message: HubMessage, to hub: Int) { post(.hub(message), to: hub) }
 
-    /// Answers a request of the shim.
+    /// Answers a request of the RESP server.
     func answer(_ token: RequestToken, _ result: Result<KeyOutcome, RequestError>, to hub: Int) {
         answer(.keys(token, result), to: hub)
     }
 
-    /// Sends a message to the shim. This shard's own hub is called directly.
+    /// Sends a message to the RESP server. This shard's own hub is called directly.
     func answer(_ message: HubMessage, to hub: Int) {
         if hub == settings.shard { self.hub.receive(message) } else { tell(message, to: hub) }
     }
@@ -153,20 +153,20 @@ final class ShardContext {
     /// group's log has been read again. Otherwise a node that has just started would refuse scripts for a moment.
     var featureLevel: UInt16 { max(control.featureLevel, settings.agreedFeatureLevel) }
 
-    /// Asked for each message. `control.isFormer` would copy the whole state first.
+    /// Called for each message. `control.isFormer` would copy the whole state first.
     func isFormer(_ node: NodeID) -> Bool { control.formerNodes.contains { $0.id == node } }
 
     func isReachable(_ node: NodeID) -> Bool {
         node == settings.node || peers.contains { $0.id == node && $0.isUp }
     }
 
-    /// True if the node has been heard lately. A process that hangs keeps its links, and is reachable for longer.
+    /// True if the node has sent a message recently. A process that hangs keeps its links, and is reachable for longer.
     func isHeard(_ node: NodeID) -> Bool {
         node == settings.node
             || peers.contains { $0.id == node && $0.isUp && now - $0.lastHeard <= settings.degradedAfter }
     }
 
-    /// True if the node has not been heard for so long that its clients count as gone.
+    /// True if the node has been silent for so long that its clients count as gone.
     func isLongSilent(_ node: NodeID) -> Bool {
         let heard = peers.first { $0.id == node }?.lastHeard ?? .zero
         return node != settings.node && now - max(heard, begunAt) > settings.presenceGrace

@@ -7,7 +7,7 @@ import Rooms
 import Testing
 
 @Suite(.ownThread(nice: 5)) struct BrokerTests {
-    @Test("a message published on one node reaches a subscriber on another, with its place in the room")
+    @Test("a message published on one node reaches a subscriber on another, with its offset")
     func publishAcrossNodes() throws {
         let cluster = try MiniCluster()
         cluster.run(milliseconds: 500)
@@ -67,7 +67,7 @@ import Testing
         #expect(arrivals == [NodeID(UInt64(owner))])
     }
 
-    @Test("a campaign that a voter refused who had not noticed yet is tried again, before the timers are")
+    @Test("a campaign refused by a voter that had not noticed the failure is retried before the election timeout")
     func refusedCampaign() throws {
         for swapped in [false, true] {
             let cluster = try MiniCluster()
@@ -75,7 +75,7 @@ import Testing
             let room = "room-1"
             let owner = try #require(cluster.owner(of: room))
             let others = (1...3).filter { $0 != owner }
-            // One that may vote and must not lead, so that all depends on the other one's campaign.
+            // This node may vote but not lead, so everything depends on the other node's campaign.
             let (candidate, voter) = swapped ? (others[1], others[0]) : (others[0], others[1])
             cluster.broker(voter).onDisk(.full)
             cluster.run(milliseconds: 100)
@@ -91,7 +91,7 @@ import Testing
         }
     }
 
-    @Test("the owner dies with publishes in flight: all are acknowledged once, in order, after it")
+    @Test("when the owner dies, all publishes in flight are acknowledged once and in order")
     func ownerDies() throws {
         for victim in 1...3 {
             let cluster = try MiniCluster()
@@ -145,7 +145,7 @@ import Testing
         }
     }
 
-    @Test("best effort: everything while subscribed, nothing of before or while away")
+    @Test("a best-effort subscriber gets exactly the messages published while it is subscribed")
     func bestEffort() throws {
         let cluster = try MiniCluster()
         cluster.run(milliseconds: 500)
@@ -210,7 +210,7 @@ import Testing
         #expect(late.received["few:x"]?.map(\.offset) == (91...100).map { UInt64($0) })
     }
 
-    @Test("a node that was cut off until all that it missed had expired tells its subscribers at once")
+    @Test("a node reports a gap as soon as it reconnects if everything that it missed has expired")
     func expiredWhileCutOff() throws {
         let cluster = try MiniCluster(adjust: { $0.housekeeping = .milliseconds(100) })
         cluster.run(milliseconds: 500)
@@ -231,7 +231,7 @@ import Testing
         cluster.run(milliseconds: 1000)
         MiniClient.deliver(cluster, [live, worker])
         for client in [live, worker] {
-            #expect(client.gaps == [Gap(from: 3, to: 20, reason: .trimmed)], "nothing new has to come for that")
+            #expect(client.gaps == [Gap(from: 3, to: 20, reason: .trimmed)], "the gap is reported without a new message")
         }
         for n in 21...24 { publisher.publish("short:x", "\(n)") }
         cluster.run(milliseconds: 50)
@@ -359,7 +359,7 @@ import Testing
         #expect(next.received["jobs"]?.map(\.text) == ["1", "2", "3"])
     }
 
-    @Test("nobody acknowledges messages of a room that keeps none")
+    @Test("messages of a best-effort room cannot be acknowledged")
     func acknowledgementWithoutHistory() throws {
         let cluster = try MiniCluster()
         cluster.run(milliseconds: 500)
@@ -370,7 +370,7 @@ import Testing
         guard case .failure(.notStored) = worker.subscribed["be:chat"] else { Issue.record("subscribed"); return }
     }
 
-    @Test("a consumer that comes with a place of its own has a cursor from then on")
+    @Test("a consumer that subscribes with its own position gets a cursor")
     func placeWithoutCursor() throws {
         let cluster = try MiniCluster()
         cluster.run(milliseconds: 500)
@@ -395,7 +395,7 @@ import Testing
     }
 
     @Test(
-        "a minority refuses guaranteed publishes and goes on locally; healed, all agree"
+        "a minority refuses guaranteed publishes but delivers locally, and all agree after healing"
     )
     func minority() throws {
         let cluster = try MiniCluster()
@@ -435,7 +435,7 @@ import Testing
     }
 
     @Test(
-        "while a node is away the others' rooms go on; the takeover is recorded"
+        "rooms stay available while a node is down, and the failover is recorded"
     )
     func othersGoOn() throws {
         let cluster = try MiniCluster()
@@ -503,11 +503,11 @@ import Testing
         }
     }
 
-    @Test("an owner's late answer to a node's earlier life is not taken for an answer to this one")
+    @Test("a late reply to a request from before a restart is not matched to a new request")
     func answersToAnEarlierLife() throws {
         let cluster = try MiniCluster(nodes: 9, partitions: 1)
         cluster.run(milliseconds: 1000)
-        // Neither a control voter nor a replica: it may begin anew with an empty disk.
+        // The node is neither a control voter nor a replica, so it may restart with an empty disk.
         let group = GroupID(partition: cluster.broker(1).partition(of: RoomName("log")))
         let number = try #require((6...9).first { cluster.broker($0).raftNode(group) == nil })
         let publisher = MiniClient(cluster, on: number)
@@ -537,7 +537,7 @@ import Testing
         #expect(reader.received["log"]?.map(\.offset) == (6...20).map { UInt64($0) })
     }
 
-    @Test("an owner that stands still without closing its connections stops counting as one")
+    @Test("an owner that hangs with its connections open stops counting as the owner")
     func stoppedOwner() throws {
         let cluster = try MiniCluster()
         cluster.run(milliseconds: 500)
@@ -563,7 +563,7 @@ import Testing
         guard case .success = client.published[kept] else { Issue.record("not healed"); return }
     }
 
-    @Test("an owner of the past that goes on cannot end a history that went on without it")
+    @Test("a deposed owner that resumes cannot invalidate a history that continued without it")
     func staleOwner() throws {
         let cluster = try MiniCluster()
         cluster.run(milliseconds: 3000)
@@ -593,7 +593,7 @@ import Testing
         cluster.settle(times: 20)
         MiniClient.deliver(cluster, [again])
         let early = try again.subscribed[room]?.get()
-        try #require(early?.gap == nil, "the former owner's word")
+        try #require(early?.gap == nil, "the deposed owner's reply must not cause a gap")
         cluster.run(milliseconds: 4000)
         MiniClient.deliver(cluster, [again])
         let second = try #require(try again.subscribed[room]?.get())

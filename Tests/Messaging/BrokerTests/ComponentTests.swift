@@ -8,7 +8,7 @@ import Testing
 
 @testable import Broker
 
-/// Parts of a broker by themselves, where a mistake is repaired by another part before a client notices it.
+/// Tests parts of a broker in isolation, because in a cluster another part would mask their mistakes.
 @Suite(.ownThread(nice: 5)) struct ComponentTests {
     private let partition = PartitionID(0)
     private let relay = RelayID(rawValue: 7)
@@ -106,7 +106,7 @@ import Testing
         #expect(relay.claimant == nil)
     }
 
-    @Test("a decided command makes room for another one")
+    @Test("a decided command frees capacity for another one")
     func roomForCommands() {
         var settings = settings
         settings.pendingPublishes = 1
@@ -121,7 +121,7 @@ import Testing
         #expect(after == nil)
     }
 
-    @Test("a request is stale when it has had no answer for longer than the patience")
+    @Test("a request is stale when it has been unanswered for longer than the timeout")
     func staleRequest() {
         var requests = OwnerRequests<Int>(of: relay)
         let token = requests.add(1, until: .distantFuture)
@@ -187,7 +187,7 @@ import Testing
         return state
     }
 
-    @Test("nobody registers a room that is ending, even while its expired messages are still there")
+    @Test("a room that is being deleted cannot be registered, even while it still has expired messages")
     func endingRoom() throws {
         var state = try state()
         var endings = RoomEndings()
@@ -202,7 +202,7 @@ import Testing
         #expect(mayRegisterLater)
     }
 
-    @Test("while rooms end, nobody registers one that does not exist; the next ending keeps the epochs that were told")
+    @Test("a missing room cannot be registered during a deletion, which preserves the epochs already handed out")
     func missingRoom() throws {
         var state = try state()
         var endings = RoomEndings()
@@ -221,7 +221,7 @@ import Testing
         #expect(mayRegisterLater)
     }
 
-    @Test("an interrupted sweep of the log is made up for, and a whole one is not repeated without need")
+    @Test("an interrupted log sweep is retried, and a complete one is not repeated needlessly")
     func interruptedSweep() throws {
         var state = try state()
         var batch = RoomEntryWriter(timestamp: 100_000)

@@ -123,7 +123,7 @@ final class MiniCluster {
         }
     }
 
-    /// Nodes that ask to join until they belong to the cluster, once in their life.
+    /// Nodes that ask to join. They stop for good once they are members.
     private var wishes: Set<NodeID> = []
 
     /// Tells everyone who is alive, and who asks to join.
@@ -135,10 +135,10 @@ final class MiniCluster {
         for id in alive { brokers[id]?.onNodesSeen(nodes, joining: joining, levels: levels) }
     }
 
-    /// Lets everything that is under way arrive, without moving the clock.
+    /// Lets everything in progress arrive, without moving the clock.
     func settle() { settle(times: .max) }
 
-    /// Lets messages take so many hops.
+    /// Lets messages travel at most this many hops.
     func settle(times: Int) {
         var isBusy = true
         var left = times
@@ -173,7 +173,7 @@ final class MiniCluster {
         where !cut.contains([id, to]) && brokers[to] != nil && !isLost(id, to, message) {
             var frame = ByteWriter(capacity: 256)
             message.encode(into: &frame)
-            // A link does not send what no frame has room for.
+            // A link drops messages that exceed the frame limit.
             guard frame.count <= PeerFrame.defaultLimit else { continue }
             var message = message
             change(to, &message)
@@ -249,7 +249,7 @@ final class MiniCluster {
         settle()
     }
 
-    /// Lets the slow commands end that are running. Returns their number.
+    /// Completes the running slow commands. Returns their number.
     @discardableResult
     func endSlowCommands() -> Int {
         let answers = slowCommands
@@ -279,13 +279,13 @@ final class MiniCluster {
 
     private var paused: [NodeID: Broker] = [:]
 
-    /// A node stands still: the others miss it, and it does not know.
+    /// Freezes a node: the others see it go down, and it notices nothing.
     func pause(_ number: Int) {
         paused[NodeID(UInt64(number))] = brokers[NodeID(UInt64(number))]
         kill(number)
     }
 
-    /// It goes on where it was, before it has heard anything.
+    /// Resumes a frozen node with its old state.
     func resume(_ number: Int) {
         let id = NodeID(UInt64(number))
         brokers[id] = paused.removeValue(forKey: id)
@@ -295,7 +295,7 @@ final class MiniCluster {
         }
     }
 
-    /// Ends a node, and begins its next life from what is left on its disk. Returns what was held for it.
+    /// Kills a node and restarts it from `restored`. Returns the messages that were held for it.
     @discardableResult
     func restart(
         _ number: Int,
@@ -337,7 +337,7 @@ final class MiniCluster {
     /// What a node's disk holds of a group's log.
     func log(_ number: Int, _ group: GroupID) -> [Entry] { logs[NodeID(UInt64(number))]?[group] ?? [] }
 
-    /// Changes a byte of the newest command in a node's log, as a fault of its memory does before the disk gets it.
+    /// Corrupts a byte of the newest command in a node's log, as faulty memory would before a write.
     func changeByte(_ number: Int, _ group: GroupID) {
         let id = NodeID(UInt64(number))
         guard let row = logs[id]?[group]?.lastIndex(where: { $0.kind == .command && !$0.data.isEmpty }) else { return }
@@ -345,7 +345,7 @@ final class MiniCluster {
         logs[id]![group]![row].data[last] ^= 1
     }
 
-    /// What a node's disk holds, as a start would find it. Of logs that were never compacted.
+    /// What a restart would find on a node's disk. Only valid for logs that were never compacted.
     func disk(_ number: Int) -> [(GroupID, RestoredReplica)] {
         let id = NodeID(UInt64(number))
         return (logs[id] ?? [:]).sorted { $0.key < $1.key }.compactMap { group, entries in
@@ -360,7 +360,7 @@ final class MiniCluster {
         }
     }
 
-    /// Begins a node's next life with what its disk holds.
+    /// Restarts a node from the given disk contents.
     func revive(
         _ number: Int,
         _ disk: [(GroupID, RestoredReplica)],
@@ -377,7 +377,7 @@ final class MiniCluster {
         }
     }
 
-    /// Begins a node that belongs to no cluster yet, and lets gossip find it.
+    /// Starts a node that belongs to no cluster yet, and lets gossip find it.
     func join(_ number: Int, as name: String? = nil, like other: Int = 1) throws {
         let id = NodeID(UInt64(number))
         var joining = settings[NodeID(UInt64(other))]!
@@ -397,7 +397,7 @@ final class MiniCluster {
         }
     }
 
-    /// Has every node know by gossip what these can read and write; of the others it says nothing.
+    /// Gossips the feature levels of the given nodes. The levels of all others are not reported.
     func tell(_ told: [Int: UInt16]) {
         levels = [:]
         for (number, level) in told { levels[NodeID(UInt64(number))] = level }
@@ -429,7 +429,7 @@ final class MiniCluster {
         }
     }
 
-    /// Cuts a node off without a word: links stay up, nothing passes.
+    /// Isolates a node silently: its links stay up, but drop everything.
     func blackhole(_ number: Int) {
         let node = NodeID(UInt64(number))
         for id in ids where id != node {
@@ -443,7 +443,7 @@ final class MiniCluster {
         isLost = { _, _, _ in false }
     }
 
-    /// The link between two nodes breaks, and both notice; `connect` makes it anew.
+    /// Breaks the link between two nodes, and both notice. `connect` restores it.
     func disconnect(_ one: Int, _ other: Int) {
         for (a, b) in [(one, other), (other, one)] {
             cut.insert([NodeID(UInt64(a)), NodeID(UInt64(b))])
@@ -473,7 +473,7 @@ final class MiniCluster {
         ids.first { brokers[$0]?.raftNode(.control)?.role == .leader }.map { Int($0.rawValue) }
     }
 
-    /// Of the first key partition.
+    /// The owner of the first key partition.
     func keyOwner() -> Int? {
         let partition = PartitionID(UInt32(settings.values.first!.partitions))
         return ids.first { brokers[$0]?.isServing(partition) == true }.map { Int($0.rawValue) }
@@ -491,12 +491,12 @@ final class MiniClient {
     private(set) var subscribed: [String: Result<SubscribeResult, RequestError>] = [:]
     private(set) var histories: [UInt64: Result<HistoryResult, RequestError>] = [:]
     private(set) var gaps: [Gap] = []
-    /// Rooms that began anew.
+    /// Rooms that the client was told to resubscribe to.
     private(set) var resubscribed: [String] = []
     fileprivate(set) var keys: [UInt64: Result<KeyOutcome, RequestError>] = [:]
     private(set) var tickets: Set<UInt64> = []
     fileprivate(set) var served: [UInt64: [UInt8]?] = [:]
-    /// What the node's clients were told of changed keys, each with the unit that made the changes.
+    /// What the node's clients were told of changed keys, each with the batch that made the changes.
     var changes: [(KeyChanges, by: RequestToken?)] = []
     fileprivate(set) var counted: [UInt64: Result<Int, RequestError>] = [:]
     fileprivate(set) var patterns: [Glob] = []
@@ -537,7 +537,7 @@ final class MiniClient {
         cluster.broker(number).hub.subscribe(token(), room: RoomName(room), options: options)
     }
 
-    /// Sends a unit with one command; a blocking one gets a ticket.
+    /// Sends a batch with one command; a blocking one gets a ticket.
     @discardableResult
     func execute(_ line: String, isReadOnly: Bool = false, waits: Bool = false) -> UInt64 {
         let token = token()
@@ -560,7 +560,7 @@ final class MiniClient {
         return token.command
     }
 
-    /// The replies to a unit, or what became of it.
+    /// The replies to a batch, or what became of it.
     func reply(_ command: UInt64) -> String {
         switch keys[command] {
         case .success(.replied(let bytes)): String(decoding: bytes, as: UTF8.self)

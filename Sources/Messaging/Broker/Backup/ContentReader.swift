@@ -4,7 +4,7 @@ import Primitives
 import Raft
 import Rooms
 
-/// Reads a group's log to tell whether a user would miss anything of it.
+/// Replays a group's log to find out whether it holds any user data.
 package struct ContentReader: Sendable {
     private enum Machine: Sendable {
         case control(ControlState)
@@ -54,8 +54,8 @@ package struct ContentReader: Sendable {
         }
     }
 
-    /// No room has or had a message or a cursor, no command has changed a key, and the cluster remembers nothing. A
-    /// group that was used for long enough to have a snapshot counts as full.
+    /// True if no room has ever had a message or a cursor, no command has changed a key, and there are no cluster
+    /// records. A group that has been in use long enough to have a snapshot never counts as empty.
     package var isEmpty: Bool {
         guard !isRestored else { return false }
         switch machine {

@@ -5,11 +5,11 @@ import Primitives
 import Raft
 import Rooms
 
-/// A cluster that begins with one node and with rooms that were elsewhere: in a backup of another cluster, or in Redis.
+/// A new single-node cluster whose rooms come from a backup of another cluster, or from Redis.
 ///
 /// After a backup, the groups continue its logs, as after the loss of a majority (`RecoveryPlan`): with a membership in
 /// which only the new node votes, in a term in which nobody has voted, and with new epochs for all rooms. The old nodes
-/// are given up, so that none of them can be taken for a member.
+/// are removed by force, so that none of them can be mistaken for a member.
 package struct RestoredCluster: Sendable {
     package let control: ControlState
     package let node: NodeID
@@ -39,7 +39,7 @@ package struct RestoredCluster: Sendable {
         term = (cut.groups.map(\.term).max() ?? 0) + RecoveryPlan.termsAhead
     }
 
-    /// A cluster without a past, whose rooms are in Redis.
+    /// Creates a brand-new cluster whose rooms are still in Redis.
     package init(
         takingOverBy node: ClusterNode,
         partitions: Int,
@@ -103,7 +103,7 @@ package struct RestoredCluster: Sendable {
 extension RestoredCluster {
     /// When the owner wrote an entry of a partition.
     package static func time(of entry: Entry) throws(DecodeError) -> Timestamp {
-        // Batches of rooms and of keys begin alike: with a version and the time.
+        // Entries of rooms and of keys both start with a version and the time.
         let outcome = entry.data.withUnsafeBytes { raw -> Result<Timestamp, DecodeError> in
             var reader = ByteReader(raw)
             do throws(DecodeError) {

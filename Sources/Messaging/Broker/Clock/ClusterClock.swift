@@ -34,7 +34,7 @@ struct ClusterClock {
     private var isAgreed = false
     private let began: Instant
 
-    /// A node that has heard no majority for this long uses the clocks that it knows.
+    /// A node that has not heard from a majority for this long uses the clocks that it knows.
     private static let timeout = Interval.seconds(1)
 
     /// By how much a reading of the clock may be out of date.
@@ -55,7 +55,8 @@ struct ClusterClock {
         guard sent > 0, sent <= now.nanoseconds else { return }
         // Nodes do not read the clock for every message, so a round trip may seem to take no time.
         let trip = now.nanoseconds - sent
-        // Far less than that means that one of the nodes was held up between reading its clock and using the reading.
+        // If the peer claims to have held the pulse for much longer than the whole round trip, one of the nodes was
+        // stalled between reading its clock and using the reading.
         guard held <= trip + trip / 1000 + ClusterClock.readingLag.nanoseconds else { return }
         let halfWay = Int64(clamping: (trip > held ? trip - held : 0) / 2_000_000)
         let estimate = Estimate(

@@ -85,7 +85,7 @@ final class Timekeeper {
     func receivePulse(_ pulse: NodePulse, from node: NodeID) {
         guard let peer = context.peers.record(pulse, from: node, at: context.now) else { return }
         clock.hear(pulse, from: node, at: context.now)
-        // Answered at once, so that a node knows the cluster's time before it becomes an owner.
+        // Answered immediately, so that a node knows the cluster's time before it becomes an owner.
         if pulse.echo == .zero { sendPulse(to: peer) }
         clock.settle(wall: ownWall, at: context.now, members: context.control.members.map(\.id))
     }

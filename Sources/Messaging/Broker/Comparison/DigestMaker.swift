@@ -27,9 +27,9 @@ final class DigestMaker {
 
     init(_ context: ShardContext) { self.context = context }
 
-    /// The leader compares the replicas at this entry.
+    /// Starts a digest at a barrier entry, which the leader has appended in order to compare the replicas.
     func reachBarrier(_ entry: Entry, in replica: Replica) {
-        // After a start, marks are passed again that nobody waits for. The leader is not known yet then.
+        // After a restart, old barriers are replayed that nobody is waiting for. No leader is known at that point.
         guard let leader = replica.raft.leader, entry.term == replica.raft.term else { return }
         let from = entry.data.withUnsafeBytes { bytes in
             var reader = ByteReader(bytes)
@@ -80,7 +80,7 @@ final class DigestMaker {
 
     // MARK: Logs
 
-    /// Reads on. Called about every 10 ms.
+    /// Reads the next part of a log. Called about every 10 ms.
     func tick() {
         comparers.set(to: jobs.isEmpty ? 0 : 1)
         guard !jobs.isEmpty, !isReading, context.now >= nextRead else { return }
@@ -98,7 +98,7 @@ final class DigestMaker {
         }
     }
 
-    /// - Parameter entries: nil if the disk failed, and none if the log was cut.
+    /// - Parameter entries: nil if the disk failed, and empty if the log was compacted.
     private func add(_ entries: [Entry]?, to row: Int) {
         guard let entries else {
             jobs.remove(at: row)
@@ -116,7 +116,7 @@ final class DigestMaker {
         finish(row)
     }
 
-    /// The log has lost its beginning while it was read.
+    /// The log was compacted while it was being read.
     private func restart(_ row: Int) {
         let first = jobs[row].replica.raft.firstIndex
         let next = LogDigest.start(from: jobs[row].from, of: first)

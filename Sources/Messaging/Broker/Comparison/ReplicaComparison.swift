@@ -4,11 +4,11 @@ import Primitives
 import Raft
 import Rooms
 
-/// Finds replicas whose log or state differs from the others', for example after a fault of a memory, or after disks
-/// were restored from images of different moments.
+/// Finds replicas whose log or state differs from the others', for example after memory corruption, or after disks were
+/// restored from images taken at different times.
 ///
-/// The leader of a group asks all replicas for a digest at the same index, again and again. If the group is idle, its
-/// newest index will do. Otherwise the leader puts a mark into the log, and replicas digest their state when they pass
+/// The leader of a group asks all replicas for a digest at the same index, periodically. If the group is idle, its
+/// newest index will do. Otherwise the leader appends a barrier entry, and replicas digest their state when they apply
 /// it. A replica that differs from a majority is damaged, and gives up the leadership if it has it.
 /// `ComparisonProgress` says which part of the log is read.
 package final class ReplicaComparison {
@@ -28,7 +28,7 @@ package final class ReplicaComparison {
         /// The highest first entry of the replicas' logs in the last round. What is below is not needed any more.
         var first: LogIndex = 0
         var progress = ComparisonProgress()
-        /// The group was not idle when it was last asked without a mark.
+        /// The group was not idle when it was last asked without a barrier.
         var needsMark = false
         /// Replicas differ, and no majority says which of them are right.
         var isOpen = false
@@ -138,7 +138,7 @@ package final class ReplicaComparison {
             round.voters.contains(node), !round.digests.contains(where: { $0.node == node })
         else { return }
         guard digest.index == round.index else {
-            // An older digest, which comes late, says nothing.
+            // A late digest from an earlier round is ignored.
             guard digest.index == 0 else { return }
             rows[replica.row].round = nil
             rows[replica.row].needsMark = true
@@ -207,7 +207,7 @@ package final class ReplicaComparison {
             context.outbox.events.append(.replicasDiffer(replica.group, nodes))
             for node in nodes where node != context.settings.node { note(replica.group, node) }
         }
-        // Without all voters, those that differed may just not be there.
+        // If some voters did not answer, the ones that differed may simply be absent, so the finding stands.
         if verdict.isOpen || round.digests.count == voters { rows[row].isOpen = verdict.isOpen }
         for node in verdict.outvoted {
             note(replica.group, node)
@@ -258,7 +258,7 @@ package final class ReplicaComparison {
         let refusals = replica.raft.anomalies.refusedTruncations
         defer { rows[row].refusals = refusals }
         guard refusals > rows[row].refusals else { return false }
-        // Its leader has other entries where this replica has committed ones.
+        // The leader's log conflicts with entries that this replica has committed.
         note(replica.group, context.settings.node)
         context.outbox.events.append(.replicaOutvoted(replica.group, context.settings.node))
         return true

@@ -12,7 +12,7 @@ package struct BrokerCounters: Sendable {
     package var fannedOut: UInt64 = 0
     /// Messages of rooms that relays have passed to this node's hubs, however many of these wanted them.
     package var broadcasts: UInt64 = 0
-    /// Messages for other nodes that their links had no room for.
+    /// Messages for other nodes that were shed because their links were saturated.
     package var messagesShed: UInt64 = 0
     package var entriesProposed: UInt64 = 0
     package var fetches: UInt64 = 0

@@ -12,7 +12,7 @@ package struct BrokerStatus: Sendable {
         package var id: PartitionID
         /// The owner, as far as this node knows.
         package var owner: NodeID?
-        /// The owner is in reach, but has not said for some seconds that it is the owner.
+        /// The owner is reachable, but has not repeated its claim for several seconds.
         package var isOwnerSilent: Bool
         package var term: Term
         package var replicas: [NodeID]
@@ -29,7 +29,7 @@ package struct BrokerStatus: Sendable {
         package var isFaulty: Bool
         /// The disks of all reachable nodes with a replica are full.
         package var lacksRoom: Bool
-        /// The number of up-to-date copies that are missing. Nil below feature level 3.
+        /// The number of up-to-date replicas that are missing. Nil below feature level 3.
         package var missingCopies: Int?
         /// Nil unless this node is the owner.
         package var load: PartitionLoad?
@@ -78,7 +78,7 @@ package struct BrokerStatus: Sendable {
     /// Gaps that subscribers were told about.
     package var gapsAnnounced: UInt64
     package var counters: BrokerCounters
-    /// That of the whole node.
+    /// The backlog of the whole node.
     package var backlog: Backlog.Amount
     package var disk: DiskCondition
     /// Milliseconds that each member's clock is ahead of the cluster's time, as far as this shard knows.
@@ -94,7 +94,7 @@ package struct BrokerStatus: Sendable {
 }
 
 extension [BrokerStatus] {
-    /// The number of up-to-date copies that the groups of the cluster lack, as a node's shards know it. Nil if some
+    /// The number of up-to-date replicas that the groups of the cluster lack, as a node's shards know it. Nil if some
     /// shard does not know.
     package var missingCopies: Int? {
         var sum = first { $0.missingOfControl != nil }?.missingOfControl

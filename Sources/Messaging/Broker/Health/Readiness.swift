@@ -9,20 +9,20 @@ package struct Readiness {
         case ready
         /// The node has just started, and does not know all owners yet.
         case starting
-        /// The node has just started, and is still applying the logs of so many partitions.
+        /// The node has just started, and is still applying the logs of this many partitions.
         case replaying(partitions: Int)
         /// The node reaches too few members of the cluster, itself included.
         case cutOff(reached: Int, members: Int)
         /// The node has not heard from the control group since it started.
         case unplaced
-        /// The node refuses all publishes, because owners that it hears leave its full backlog unanswered.
+        /// The node refuses all publishes, because its backlog is full and the owners, although alive, do not answer.
         case stuck
     }
 
     private(set) var verdict = Verdict.unplaced
     private var hasStarted = false
     private var hasReplayed = false
-    /// The last judgement found all owners known, and no replica replaying.
+    /// The last check found all owners known, and no replica replaying.
     private var wasCurrent = false
     private var isInTouchSince: Instant?
     /// The feature level, and when this node saw it rise. Nil if it has not risen since the start.
@@ -65,7 +65,7 @@ package struct Readiness {
     private mutating func judgeReplay(_ context: ShardContext) {
         let count = context.replicas.all.count { $0.replay.isReplaying }
         let isCurrent = hasStarted && count == 0
-        // What a follower has missed arrives just after it has learned who leads, so it looks a second time.
+        // What a follower has missed arrives just after it has learned who leads, so two consecutive checks must pass.
         hasReplayed = isCurrent && (wasCurrent || context.peers.isEmpty)
         wasCurrent = isCurrent
         if !hasReplayed { verdict = count > 0 ? .replaying(partitions: count) : .starting }

@@ -1,7 +1,7 @@
 import Primitives
 
 /// Knows which replicas of a group are replaying: they have committed entries that take a while to apply, after a
-/// restart or an absence. Their logs are complete, but as leaders they could not serve before they are through.
+/// restart or an absence. Their logs are complete, but as leaders they could not serve until they have applied them.
 struct ReplayProgress {
     /// This replica is replaying.
     private(set) var isReplaying = false
@@ -10,7 +10,7 @@ struct ReplayProgress {
     private var since = Instant.zero
     /// Until then, any backlog that lasts for a moment counts. Nil until the group has had a leader.
     private var startUntil: Instant?
-    /// The other nodes that have said so, and when.
+    /// The peers that have reported that they are replaying, and when.
     private var peers: [(node: NodeID, at: Instant)] = []
     private var toldAt = Instant.zero
 
@@ -18,14 +18,14 @@ struct ReplayProgress {
     private static let moment = Interval.milliseconds(100)
     /// A replica that was up to date may lag for this long, as it does behind a faster owner.
     private static let timeout = Interval.seconds(1)
-    /// Nodes repeat the news this often. It counts for three times as long.
+    /// How often a replaying node repeats its report. A report expires after three such intervals.
     private static let repetition = Interval.seconds(1)
 
     /// Called with every tick. Returns true if the other nodes have to be told.
     mutating func note(applied: LogIndex, committed: LogIndex, hasLeader: Bool, at now: Instant) -> Bool {
         let wasReplaying = isReplaying
         if startUntil == nil, hasLeader { startUntil = now + ReplayProgress.timeout }
-        // The owner proposes nothing behind a slow entry until it has applied it, so a replica that lacks only the last
+        // The owner proposes nothing after a slow entry until it has applied it, so a replica that lacks only the last
         // entry is as far as the owner is.
         let isAtLastEntry = applied + 1 >= committed
         if since == .zero {

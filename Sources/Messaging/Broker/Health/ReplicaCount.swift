@@ -2,11 +2,11 @@ import PeerProtocol
 import Primitives
 import Raft
 
-/// Knows how many up-to-date copies each group lacks. An operator who takes a node away while another one is still
-/// being filled could take the last copy with it.
+/// Knows how many up-to-date replicas each group lacks. An operator who takes a node away while another one is still
+/// being filled could remove the last complete replica.
 ///
-/// Leaders count the copies, and tell the other nodes when a number changes. Links deliver in order or are reset, and a
-/// new link begins with all numbers of the sender, so nothing is repeated.
+/// Leaders count the replicas, and tell the other nodes when a number changes. Links deliver in order or are reset, and
+/// a new link begins with all numbers of the sender, so nothing is repeated.
 final class ReplicaCount {
     private let context: ShardContext
     /// What the newest leader of each group has said. Indexed by group.
@@ -22,7 +22,7 @@ final class ReplicaCount {
 
     // MARK: Leaders
 
-    /// Counts the copies of all groups that this node leads. Called every `controlInterval`.
+    /// Counts the replicas of all groups that this node leads. Called every `controlInterval`.
     func tick() {
         guard isCounted else { return }
         tell(context.replicas.all.filter(recount))
@@ -43,7 +43,7 @@ final class ReplicaCount {
         replica.group == .control ? replica.raft.role == .leader : replica.isServing
     }
 
-    /// Counts the copies of the group. Returns true if the other nodes do not know the number yet.
+    /// Counts the replicas of the group. Returns true if the other nodes do not know the number yet.
     private func recount(_ replica: Replica) -> Bool {
         guard leads(replica) else { return false }
         let copies = replica.raft.upToDateVoters(within: context.settings.catchUpEntries) {
@@ -77,7 +77,7 @@ final class ReplicaCount {
         }
     }
 
-    /// The number of copies that a partition lacks: all of them if nobody in reach serves it. Nil below feature level
+    /// The number of replicas that a partition lacks: all of them if it has no reachable owner. Nil below feature level
     /// 3, at which nobody counts.
     func missing(of relay: Relay) -> Int? {
         let group = GroupID(partition: relay.partition)

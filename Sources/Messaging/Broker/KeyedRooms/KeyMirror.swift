@@ -41,9 +41,9 @@ final class KeyMirror {
     private var turn = 0
     /// How far the comparison of all keys is.
     private var scan: (partition: Int, cursor: [UInt8])?
-    /// The row after which the comparison of all rows goes on.
+    /// The row after which the comparison of all rows continues.
     private var review: [UInt8]?
-    /// Everything has to be compared again when the comparison that is under way has ended.
+    /// Everything has to be compared again when the comparison in progress has ended.
     private var isInDoubt = true
     /// When the changes that the room has refused are looked for again.
     private var nextComparison = Instant.distantFuture
@@ -96,7 +96,7 @@ final class KeyMirror {
     private func ask(_ table: KeyedTable) {
         if nextComparison <= context.now { (isInDoubt, nextComparison) = (true, .distantFuture) }
         if isInDoubt, scan == nil, review == nil { (isInDoubt, scan, review) = (false, (0, Array("0".utf8)), []) }
-        // A comparison adds to the changed keys, so it only goes on while these are few.
+        // A comparison adds to the changed keys, so it only continues while these are few.
         if isChanged.count < KeyMirror.batchMax, let after = review {
             let page = table.page(after: after[...], limit: KeyMirror.batchMax, bytes: .max, at: 0)
             for row in page.publications { note(Array(MessageBody.key(of: row.body) ?? [])) }
@@ -158,7 +158,7 @@ final class KeyMirror {
 
     private func change(of key: [UInt8], to description: RESPValue, _ table: KeyedTable) -> PublishCommand? {
         let row = table.publication(of: key[...], at: 0)
-        // The prefix may have been another one when the row was written.
+        // The row may have been written under a different prefix setting.
         guard let fields = description.elements, fields.count == 4, key.starts(with: settings.prefix) else {
             return row == nil ? nil : PublishCommand(room, MessageBody(removing: key))
         }

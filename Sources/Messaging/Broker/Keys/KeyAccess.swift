@@ -22,7 +22,7 @@ final class KeyAccess {
         PartitionID(UInt32(context.settings.partitions + number))
     }
 
-    /// Runs a unit in a key partition. The answer arrives as `.keys`.
+    /// Runs a batch in a key partition. The answer arrives as `.keys`.
     func execute(_ token: RequestToken, keyPartition: Int, batch: [UInt8], isReadOnly: Bool) {
         guard keyPartition >= 0, keyPartition < context.settings.keyPartitions else {
             context.hub.receive(.keys(token, .failure(.noQuorum)))
@@ -57,8 +57,8 @@ final class KeyAccess {
         owner.take(KeyOwner.Read(asker: .hub(hub, token), deadline: deadline, relay: relay.id, batch: batch))
     }
 
-    /// Runs a read-only unit at once if this shard owns the keys and no other node can have taken them over. Returns
-    /// nil otherwise; the caller then uses `execute`.
+    /// Runs a read-only batch synchronously if this shard owns the keys and no other node can have taken them over.
+    /// Returns nil otherwise; the caller then uses `execute`.
     func read(keyPartition: Int, batch: [UInt8], directLog: (any DirectLog)?) -> KeyOutcome? {
         let partition = partition(ofKeys: keyPartition)
         guard keyPartition < context.settings.keyPartitions, let relay = context.relays[keys: partition],
@@ -67,8 +67,8 @@ final class KeyAccess {
         return owner.readAtOnce(batch, from: relay.id, clock: directLog)
     }
 
-    /// Writes and runs a unit at once if this shard owns the keys, no other node has a copy of them, and nothing else
-    /// is under way. Returns nil otherwise; the caller then uses `execute`.
+    /// Writes and runs a batch synchronously if this shard owns the keys, no other node has a replica of them, and
+    /// nothing else is in flight. Returns nil otherwise; the caller then uses `execute`.
     func write(keyPartition: Int, batch: [UInt8], directLog: (any DirectLog)?) -> KeyOutcome? {
         guard let log = directLog, let time = log.timeIfFree() else { return nil }
         let partition = partition(ofKeys: keyPartition)
@@ -80,14 +80,14 @@ final class KeyAccess {
         return owner.writeAlone(batch, from: relay, to: log)
     }
 
-    /// Returns a ticket for a unit whose last command may block. It is unique in the node and identifies the hub.
+    /// Returns a ticket for a batch whose last command may block. It is unique in the node and identifies the hub.
     func nextTicket() -> UInt64 {
         lastTicket += 1
         return lastTicket * UInt64(ShardSet.capacity) + UInt64(context.settings.shard)
     }
 
-    /// Begins or ends to report changed keys to this shard's clients (`keysChanged`). Reads that follow see at least
-    /// the state from which on changes are reported. Only used from feature level 2 on.
+    /// Starts or stops reporting changed keys to this shard's clients (`keysChanged`). No change that happens after a
+    /// subsequent read is missed. Requires feature level 2.
     func trackKeys(_ isOn: Bool) {
         for number in 0..<context.settings.keyPartitions {
             let partition = partition(ofKeys: number)
@@ -102,7 +102,7 @@ final class KeyAccess {
 
     func cancel(ticket: UInt64, keyPartition: Int) {
         let partition = partition(ofKeys: keyPartition)
-        // Takes the same way as units, so that no later push overtakes it.
+        // Uses the same path as batches, so that no later push overtakes it.
         if let relay = context.relays[keys: partition] { return relay.cancel(ticket: ticket) }
         context.post(.cancelWait(partition, ticket: ticket), to: context.settings.hub.map.shard(of: partition))
     }

@@ -3,7 +3,7 @@ import PeerProtocol
 import Primitives
 import Raft
 
-/// Units that need a higher feature level than the log of the keys has, and everything that came behind them.
+/// Batches that need a higher feature level than the log of the keys has, and everything that arrived after them.
 ///
 /// Nodes do not learn at the same instant that the cluster has agreed on a level. Example: a client's node knows it,
 /// and lets a transaction with EVAL pass. In the log before the new level, EVAL would be an unknown command to all
@@ -13,7 +13,7 @@ struct EarlyBatches {
     var reads: [KeyOwner.Read] = []
 }
 
-/// The rules of a feature level count from one entry of the log on.
+/// The rules of a feature level take effect at a specific entry of the log.
 extension KeyOwner {
     /// Writes a new feature level to the log, so that all replicas follow its rules from the same entry on.
     func raiseLevel(from known: UInt16) {
@@ -29,12 +29,12 @@ extension KeyOwner {
         }
     }
 
-    /// The keys follow the rules that the cluster has agreed on, as far as this program knows them.
+    /// The keys follow the rules that the cluster has agreed on, as far as this version knows them.
     var hasAgreedLevel: Bool {
         withKeys { $0.keyspace.level } >= min(context.control.featureLevel, KeyCommands.all.newestLevel)
     }
 
-    /// Returns false if the units need a higher feature level than the log will have before them.
+    /// Returns false if the batches need a higher feature level than the log will have before them.
     func isInLog(levelOf batches: [ArraySlice<UInt8>]) -> Bool {
         let known = withKeys { $0.keyspace.level }
         guard known < KeyCommands.all.newestLevel else { return true }
@@ -47,7 +47,7 @@ extension KeyOwner {
         batch.withUnsafeBytes { try? KeyBatch(decoding: $0) }?.level ?? 1
     }
 
-    /// Looks again at the units that came before their feature level.
+    /// Retries the batches that arrived before the log had their feature level.
     func takeEarly() {
         guard !early.streams.isEmpty || !early.reads.isEmpty else { return }
         let batches = early
@@ -56,7 +56,7 @@ extension KeyOwner {
         for read in batches.reads { if read.deadline <= now { timeOut(read) } else { take(read) } }
     }
 
-    /// Returns the agreed limit if the log has another one. A policy that some replicas may not know has to
+    /// Returns the agreed limit if it differs from the one in the log. A policy that some replicas may not know has to
     /// wait until `raiseLevel`.
     func memoryLimit(forLevel level: UInt16) -> MemoryLimit? {
         let limit = context.shared.keyMemory

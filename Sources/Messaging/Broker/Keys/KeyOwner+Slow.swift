@@ -40,7 +40,7 @@ struct SlowLane {
         return read
     }
 
-    /// A relay does not say when it gives a read up, so each gets a deadline here.
+    /// A relay abandons a read without notice, so each read gets a deadline here.
     mutating func add(_ read: KeyOwner.Read, until deadline: Instant) {
         guard !contains(read) else { return }
         var read = read
@@ -89,7 +89,8 @@ struct SlowLane {
 
 /// Slow commands run on another thread, one at a time. See `SlowCommand`.
 extension KeyOwner {
-    /// Only while no slow command runs, because scripts are judged by the interpreter that it may be using.
+    /// Must not be called while a slow command runs: estimating a script needs the interpreter that the command may be
+    /// using.
     func effort(ofBatch batch: ArraySlice<UInt8>) -> Int {
         let limit = context.settings.slowElements
         return batch.withUnsafeBytes { batch in withKeys { $0.effort(ofBatch: batch, limit: limit) } }
@@ -115,7 +116,7 @@ extension KeyOwner {
         }
     }
 
-    /// Continues from the state that the command has left. Returns false if that is of no use any more.
+    /// Adopts the state that the command has produced. Returns false if that state is outdated.
     func adopt(_ command: SlowCommand) -> Bool {
         assert(slow.running === command, "another command runs")
         slow.running = nil
@@ -123,7 +124,7 @@ extension KeyOwner {
         if !slow.isOutdated {
             let gathersChanges = withKeys { $0.gathersChanges }
             if case .committed = command.work { swap(&state, &keys) } else { withKeys { swap(&$0, &keys) } }
-            // Clients may have begun or ceased to cache keys in the meantime.
+            // Clients may have started or stopped caching keys in the meantime.
             withKeys { $0.gathersChanges = gathersChanges }
         }
         // The former state has the last references to all that the command has removed.

@@ -5,10 +5,10 @@ import PeerProtocol
 import Primitives
 import Raft
 
-/// The owner of a partition of keys. It puts units of commands into the log and answers them when they are applied. It
-/// answers read-only units while it has a lease, or once a majority has confirmed that it still leads.
+/// The owner of a partition of keys. It puts batches of commands into the log and answers them when they are applied.
+/// It answers read-only batches while it has a lease, or once a majority has confirmed that it still leads.
 final class KeyOwner: Owner {
-    /// A read-only unit.
+    /// A read-only batch.
     struct Read {
         enum Asker {
             /// The relay repeats the request if no answer arrives.
@@ -131,7 +131,7 @@ final class KeyOwner: Owner {
     /// The number of entries that were answered, but are not known to be on a majority.
     var unconfirmed: UInt64 { (ahead?.applied ?? 0) - min(ahead?.applied ?? 0, state.applied) }
 
-    /// The same for the state that the owner answers from.
+    /// Gives in-place access to the state that the owner answers from: `ahead` if it exists, otherwise `state`.
     func withKeys<R>(_ body: (inout KeyPartition) -> R) -> R {
         if ahead != nil { return body(&ahead!) }
         return body(&state)
@@ -209,8 +209,8 @@ final class KeyOwner: Owner {
         }
     }
 
-    /// Writes a unit to the log, applies it and returns its outcome, all within the call. Returns nil, and has not run
-    /// it, if anything is under way that this unit would have to wait for or could share a write with.
+    /// Writes a batch to the log, applies it and returns its outcome, all within the call. Returns nil, and has not run
+    /// it, if anything is in flight that this batch would have to wait for or could share a write with.
     func writeAlone(_ batch: [UInt8], from relay: KeyRelay, to log: any DirectLog) -> KeyOutcome? {
         guard openEntry == nil, !hasQueued, ahead == nil, trackers.isEmpty, !replica.isDirty, !context.hold.isActive,
             hasAgreedLevel, let sequence = relay.nextIfEmpty, withState({ $0.remembersRelays }), !isPaused
@@ -244,7 +244,7 @@ final class KeyOwner: Owner {
             return .unknown
         }
         guard case .decided(_, sequence, let outcome)? = notingFlushes(effects).first else {
-            assertionFailure("the outcome of an entry's only unit comes first")
+            assertionFailure("the outcome of an entry's only batch comes first")
             return .unknown
         }
         if effects.count > 1 { tell(Array(effects.dropFirst())) }
@@ -395,7 +395,7 @@ final class KeyOwner: Owner {
             context.send(.keyResults(message), to: node)
         }
         for var message in served {
-            // The owner's streams may not know the relay yet, or its greeting may not be applied yet.
+            // The owner's streams may not know the relay yet, or its `hello` batch may not be applied yet.
             let home = (ahead ?? state).node(of: message.relay).map { NodeID($0) }
             guard let node = home ?? streams.node(of: message.relay) else { continue }
             if node != context.settings.node {
@@ -414,7 +414,7 @@ final class KeyOwner: Owner {
 
     // MARK: Clients that cache keys
 
-    /// Notes whether clients of the node cache keys. Each owner is told anew.
+    /// Notes whether clients of the node cache keys. Relays report this again to each new owner.
     func track(_ node: NodeID, _ isOn: Bool) {
         trackers.removeAll { $0 == node }
         if isOn { trackers.append(node) }
@@ -422,7 +422,7 @@ final class KeyOwner: Owner {
     }
 
     /// Tells the nodes whose clients cache keys what an entry has changed. Called when the entry is applied to the
-    /// state that reads see, and before its results are sent: a node must know whose unit made the changes.
+    /// state that reads see, and before its results are sent: a node must know whose batch made the changes.
     func tellChanges(by entry: [UInt8]) {
         guard !trackers.isEmpty, let changes = withKeys({ $0.takeChanges() }) else { return }
         var message = KeysChanged(partition: partition, changes: changes)
@@ -480,7 +480,7 @@ final class KeyOwner: Owner {
 
     // MARK: Reads
 
-    /// Runs a read-only unit at once if no other node can have taken the keys over. Returns nil otherwise.
+    /// Runs a read-only batch synchronously if no other node can have taken the keys over. Returns nil otherwise.
     func readAtOnce(_ batch: [UInt8], from relay: RelayID, clock: (any DirectLog)?) -> KeyOutcome? {
         guard !slow.isBusy, hasAgreedLevel, replica.raft.leadsAlone || holdsLease(clock), !isSlow(batch: batch[...])
         else { return nil }
@@ -564,7 +564,7 @@ final class KeyOwner: Owner {
     func serveQuickReads() {
         for read in readClock.takeReady(logTime: newestTime) { run(read) }
         // Only the owner answers, and only what it has applied. So reads need not wait for entries that are committed
-        // behind a slow one, which may be slow as well.
+        // after a slow one, which may be slow as well.
         let ready = reads.takeReady(applied: .max)
         var probedTo = 0
         for place in ready.indices {
@@ -573,7 +573,7 @@ final class KeyOwner: Owner {
         }
     }
 
-    /// Prefetches the keys of the first reads. Returns the place of the next one.
+    /// Prefetches the keys of the first reads. Returns the index of the first read that was not prefetched.
     private func prefetch(_ rows: ArraySlice<(read: Read, index: LogIndex)>) -> Int {
         withKeys { keys in
             guard keys.isWorthProbing else { return rows.endIndex }
@@ -601,14 +601,15 @@ final class KeyOwner: Owner {
         return nil
     }
 
-    /// Any entry that is not proposed yet will do.
+    /// Makes sure that an entry with the current time follows. Any entry that has not been proposed yet serves this
+    /// purpose.
     private func advanceLogTime() { if !hasOpenEntry, !hasQueued { gather { $0.expire() } } }
 
     private func run(_ read: Read) {
         guard !isSlow(batch: read.batch) else { return slow.add(read, until: now + context.settings.requestTimeout) }
         guard let time = admit(read) else { return }
-        // This node can decode what its own shim has encoded. A peer of another version may send a unit that it cannot
-        // decode, and gets the outcome `.unknown`.
+        // This node can decode what its own RESP server has encoded. A peer of another version may send a batch that it
+        // cannot decode, and gets the outcome `.unknown`.
         let outcome = read.batch.withUnsafeBytes { batch in
             withKeys { try? $0.read(batch, from: read.relay, now: time) }
         }

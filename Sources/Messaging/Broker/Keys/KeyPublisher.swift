@@ -9,7 +9,7 @@ import Rooms
 /// The reply to a script waits until the owners of the rooms have its messages. They may be on other shards or nodes,
 /// where the client's next PUBLISH could arrive first.
 struct KeyPublisher {
-    /// The outcomes of the units that were applied together and have published.
+    /// The outcomes of the batches that were applied together and have published.
     private struct Held {
         var outcomes: [KeyPartition.Effect]
         var unconfirmed: Int
@@ -59,7 +59,7 @@ struct KeyPublisher {
         guard effects.contains(where: { if case .published = $0 { true } else { false } }) else { return effects }
         var (others, outcomes): ([KeyPartition.Effect], [KeyPartition.Effect]) = ([], [])
         var messages: [(room: RoomName, payload: [UInt8])] = []
-        // The messages of a unit follow its outcome.
+        // The messages of a batch follow its outcome.
         var author: Int?
         for effect in effects {
             guard case .published(let publication) = effect else {

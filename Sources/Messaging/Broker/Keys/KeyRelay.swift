@@ -3,7 +3,7 @@ import Keys
 import PeerProtocol
 import Primitives
 
-/// The relay of a partition of keys. It sends units of commands to the owner as a stream, and read-only units as
+/// The relay of a partition of keys. It sends batches of commands to the owner as a stream, and read-only batches as
 /// separate requests.
 ///
 /// It also tracks the blocked commands (such as BLPOP) of this node's clients, which survive a change of owner.
@@ -52,7 +52,7 @@ final class KeyRelay: Relay {
             tellOwnerOfTracking()
             tellTrackingHubs(.everything)
         }
-        // An owner that answers before a majority has the unit may have lost the greeting.
+        // An owner that answers before a majority has the batch may have lost the `hello` batch.
         if !hasSaidHello || context.settings.keyAck == .owner {
             hasSaidHello = true
             var batch = KeyBatch(kind: .hello)
@@ -105,9 +105,9 @@ final class KeyRelay: Relay {
         for token in requests.tokens where requests.isOverdue(token, at: now) { fail(token, .timeout) }
     }
 
-    // MARK: Units
+    // MARK: Batches
 
-    /// Returns why a unit is not accepted, or nil if it is.
+    /// Returns why a batch is not accepted, or nil if it is.
     func refusal(ofBatch batch: ArraySlice<UInt8>) -> RequestError? {
         if context.lacksMemory(partition), KeyBatch.takesMemory(batch) { return .noMemory }
         return refusal(of: batch, isPaced: true)
@@ -115,13 +115,13 @@ final class KeyRelay: Relay {
 
     override func freesSpace(_ batch: ArraySlice<UInt8>) -> Bool { !KeyBatch.takesMemory(batch) }
 
-    /// Sends a unit to the owner. Units run in the order of these calls.
+    /// Sends a batch to the owner. Batches run in the order of these calls.
     func execute(_ batch: ArraySlice<UInt8>, hub: Int, token: RequestToken, deadline: Instant) {
         if let refusal = refusal(ofBatch: batch) { return context.answer(token, .failure(refusal), to: hub) }
         append(CommandStream.Command(bytes: batch, hub: hub, token: token, deadline: deadline))
     }
 
-    /// Sends a unit of the relay itself, whose outcome nobody needs.
+    /// Sends a batch of the relay itself, whose outcome nobody needs.
     private func append(_ batch: KeyBatch) {
         append(
             CommandStream.Command(
@@ -144,7 +144,7 @@ final class KeyRelay: Relay {
         removeDecided()
     }
 
-    /// Notes the outcome of a unit. The caller then calls `removeDecided`.
+    /// Notes the outcome of a batch. The caller then calls `removeDecided`.
     func decide(_ sequence: UInt64, _ outcome: KeyOutcome) {
         noteProgress()
         if case .waits = outcome, let command = undecided(sequence) { noteWait(command) }
@@ -158,7 +158,7 @@ final class KeyRelay: Relay {
 
     // MARK: Reads
 
-    /// Asks the owner to run a read-only unit.
+    /// Asks the owner to run a read-only batch.
     func read(_ batch: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
         if isDegraded || requests.count >= context.settings.pendingFetches {
             return context.answer(token, .failure(isDegraded ? .noQuorum : .busy), to: hub)
@@ -193,7 +193,7 @@ final class KeyRelay: Relay {
             if case .part = question { return prepareForNextOwner(reply.token) }
             return requests.noteUnsent(reply.token)
         }
-        // The owner or its link has no room at the moment. Redis clients expect to wait rather than to be refused.
+        // The owner or its link is overloaded at the moment. Redis clients expect to wait rather than to be refused.
         if case .busy = reply.status { return requests.noteUnsent(reply.token) }
         requests.remove(reply.token)
         switch (question, reply.status) {
@@ -219,7 +219,7 @@ final class KeyRelay: Relay {
         switch question {
         case .read(_, let hub, let client): context.answer(client, .failure(error), to: hub)
         case .part(let parts, let hub, let client):
-            // The command was executed, even if nobody can say what it has replied.
+            // The command was executed, even though its reply is lost.
             context.answer(client, parts.read == nil ? .success(.unknown) : .failure(error), to: hub)
         case .poll: break
         }
@@ -251,15 +251,15 @@ final class KeyRelay: Relay {
         if let owner { context.send(.trackKeys(partition, isOn: isTracking), to: owner) }
     }
 
-    /// A former owner's late message is not ignored, because dropping a copy too often does no harm.
+    /// A former owner's late message is not ignored, because a needless invalidation does no harm.
     func receive(_ changed: KeysChanged) {
         tellTrackingHubs(changed.changes, by: changed.author.flatMap { $0.relay == id ? undecided($0.sequence) : nil })
     }
 
-    /// Takes the way that answers take, and thus keeps their order.
+    /// Uses the same path as replies, so that invalidations and replies stay in order.
     private func tellTrackingHubs(_ changes: KeyChanges, by author: CommandStream.Command? = nil) {
         for hub in trackingHubs {
-            // Another hub would take the token for one of its own.
+            // Another hub would mistake the token for one of its own.
             context.answer(.keysChanged(changes, by: author?.hub == hub ? author?.token : nil), to: hub)
         }
         for shard in mirroringShards {
@@ -269,7 +269,7 @@ final class KeyRelay: Relay {
 
     // MARK: Blocked commands
 
-    /// Notes the ticket of a unit whose last command has blocked.
+    /// Notes the ticket of a batch whose last command has blocked.
     private func noteWait(_ command: CommandStream.Command) {
         let batch = command.bytes.withUnsafeBytes { try? KeyBatch(decoding: $0) }
         assert(batch.map { $0.ticket != 0 } ?? false, "a command without a ticket has blocked")
@@ -291,14 +291,14 @@ final class KeyRelay: Relay {
     /// The connection of the blocked command is closed.
     func cancel(ticket: UInt64) {
         if waits.removeValue(forKey: ticket) == nil { cancelled.insert(ticket) }
-        // Sent behind the unit that may block, so that the command ends in either case.
+        // Sent after the batch that may block, so that the command ends in either case.
         append(KeyBatch(kind: .cancel, tickets: [ticket]))
     }
 
     /// Asks for the results of all blocked commands, because an answer may have been lost with its owner.
     private func poll() {
         nextPoll = now + context.settings.pollInterval
-        // With an empty stream, all units are decided, so the remaining cancelled tickets never blocked.
+        // With an empty stream, all batches are decided, so the remaining cancelled tickets never blocked.
         if isStreamEmpty { cancelled.removeAll() }
         guard !waits.isEmpty else { return }
         let tickets = Array(waits.keys.sorted().prefix(4096))

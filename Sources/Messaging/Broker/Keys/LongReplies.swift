@@ -5,11 +5,11 @@ import Primitives
 /// Replies that are too long for one message to another node, or that would keep both nodes' loops busy for too long.
 /// The owner keeps them until that node's relay has fetched them in parts.
 struct LongReplies {
-    /// A relay's read, or its unit in the log.
+    /// A relay's read, or its batch in the log.
     struct Name: Hashable {
         var relay: RelayID
         var isRead: Bool
-        /// The read's token, or the unit's number in the stream.
+        /// The read's token, or the batch's number in the stream.
         var number: UInt64
     }
 
@@ -32,8 +32,9 @@ struct LongReplies {
     private var rows: [Name: Row] = [:]
     private var byteCount = 0
 
-    /// Returns false if there is no room. A relay that repeats its read gets the first replies, because it may have
-    /// some parts of them already. Replies that could also be sent whole leave half of the room to those that cannot.
+    /// Returns false if the memory limit is reached. A relay that repeats its read gets the first replies, because it
+    /// may have some parts of them already. Replies that could also be sent whole leave half of the capacity to those
+    /// that cannot.
     mutating func keep(_ bytes: [UInt8], as name: Name, at now: Instant) -> Bool {
         if rows[name] != nil {
             rows[name]!.usedAt = now
@@ -69,7 +70,7 @@ struct LongReplies {
 /// The parts that a relay has fetched so far.
 final class LongReplyParts {
     let name: LongReplies.Name
-    /// The read, which another owner can repeat. Nil for a unit in the log, whose replies are lost with their owner.
+    /// The read, which another owner can repeat. Nil for a batch in the log, whose replies are lost with their owner.
     let read: ArraySlice<UInt8>?
     private let isSized: Bool
     private(set) var bytes: [UInt8] = []
@@ -80,9 +81,9 @@ final class LongReplyParts {
         isSized = featureLevel >= FeatureLevel.sizedReplyParts
     }
 
-    /// The unit that asks for the next part.
+    /// The batch that asks for the next part.
     var request: ArraySlice<UInt8> { batch([UInt64(bytes.count)] + (isSized ? [1] : [])) }
-    /// The unit that lets the owner forget the replies.
+    /// The batch that lets the owner forget the replies.
     var release: ArraySlice<UInt8> { batch([]) }
 
     private func batch(_ tickets: [UInt64]) -> ArraySlice<UInt8> {

@@ -4,7 +4,7 @@ import Primitives
 /// An entry or a read that would hold up the event loop, such as `KEYS *` or a long script.
 ///
 /// Another thread runs it on a copy of the keys, which shares all that the command does not change. The replica keeps
-/// the state from before, for its status and for snapshots, runs no other command, and goes on with Raft. Then the
+/// the state from before, for its status and for snapshots, runs no other command, and continues with Raft. Then the
 /// copy becomes its state.
 ///
 /// `@unchecked`: the object belongs to the other thread from `StorageRequest.runSlowCommand` until `onSlowCommandDone`.
@@ -16,7 +16,7 @@ package final class SlowCommand: @unchecked Sendable {
         case read(KeyOwner.Read, at: Timestamp)
     }
 
-    /// About so many elements are visited in a millisecond.
+    /// Roughly the number of elements that a command visits per millisecond.
     static let effortPerMillisecond = 4000
 
     let group: GroupID

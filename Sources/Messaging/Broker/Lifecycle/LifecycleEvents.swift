@@ -76,14 +76,14 @@ struct LifecycleEvents {
         return begin(kind, key, visit.details, [lease, .absent(key)])
     }
 
-    /// Takes no effect if the room has members on other nodes.
+    /// Has no effect if the room has members on other nodes.
     func occupancy(of room: RoomName, hasEnded: Bool, _ lease: TableTerms.Condition) -> PublishCommand {
         let (key, details) = (LifecycleEvents.key(.room, room.bytes), LifecycleEvents.member("channel", room.bytes))
         if hasEnded { return end(.room, key, details, [lease, .present(key), LifecycleEvents.isVacant(room.bytes)]) }
         return begin(.room, key, details, [lease, .absent(key)])
     }
 
-    // MARK: Events in a lost node's place
+    // MARK: Events on behalf of a lost node
 
     static func isDown(_ row: Publication) -> Bool {
         (try? MessageBody(decoding: row.body))?.payload.starts(with: head(nodeDown)) ?? false
@@ -97,7 +97,7 @@ struct LifecycleEvents {
         return PublishCommand(room, message, TableTerms([.unchanged(key, offset: row.offset)]))
     }
 
-    /// Ends what a row has begun. For a room, this takes no effect if it has members.
+    /// Ends what a row has begun. For a room, this has no effect if it has members.
     func ending(_ row: Publication, _ kind: Kind) -> PublishCommand {
         var (key, details) = LifecycleEvents.parts(of: row)
         var conditions = [TableTerms.Condition.unchanged(key, offset: row.offset)]

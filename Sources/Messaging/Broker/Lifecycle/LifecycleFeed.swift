@@ -5,9 +5,10 @@ import Rooms
 
 /// A node's side of the lifecycle room. It writes the events of the node's connections there, in order and once.
 ///
-/// Each event depends on the node's *lease*, which is its `node_up` in the room's table. An owner that has not heard of
-/// the node for some seconds ends the lease and reports its connections as gone (`LifecycleSweep`). If it was only
-/// cut off, it takes a new lease when that is done, reports those connections again, and goes on with what has waited.
+/// Each event depends on the node's *lease*, which is its `node_up` in the room's table. An owner that has not heard
+/// from the node for some seconds ends the lease and reports its connections as gone (`LifecycleSweep`). If it was only
+/// cut off, it takes a new lease when that is done, reports those connections again, and continues with the queued
+/// events.
 struct LifecycleFeed {
     /// What the relay has to send.
     enum Request {
@@ -46,7 +47,7 @@ struct LifecycleFeed {
     private var stored: [[UInt8]: (visit: VisitChange, serial: UInt64)] = [:]
     /// This node's members in each room, as of the events that were sent.
     private var members: [RoomName: Int] = [:]
-    /// The commands that are under way. The last one has the number `lastNumber`.
+    /// The commands that are in flight. The last one has the number `lastNumber`.
     private var batch: [(purpose: Purpose, outcome: PublishOutcome?)] = []
     private var unanswered = 0
     private var lastNumber: UInt64 = 0
@@ -61,7 +62,7 @@ struct LifecycleFeed {
         self.queueMax = queueMax
     }
 
-    /// A visit is left out as a whole or not at all.
+    /// If the start of a visit is dropped, its end is dropped too.
     mutating func add(_ visit: VisitChange) {
         let key = LifecycleEvents.key(of: visit, at: node)
         if visit.isEnd {

@@ -3,7 +3,7 @@ import Rooms
 
 /// The owner's side of the lifecycle room: it reports the connections of nodes that are gone.
 ///
-/// It first ends the node's lease, then everything that the node has left open, and at last removes the node's key. A
+/// It first ends the node's lease, then everything that the node has left open, and finally removes the node's key. A
 /// new owner finds in the table whether there is such work left.
 struct LifecycleSweep {
     private struct Run {

@@ -1,7 +1,7 @@
 import Placement
 import Primitives
 
-/// The identity of a cluster, which it keeps for ever.
+/// The identity of a cluster, which it keeps forever.
 ///
 /// It is derived from the first placement table. That contains the random identities of the nodes that founded the
 /// cluster, never changes, and is known to every member, also in clusters that older releases have founded.

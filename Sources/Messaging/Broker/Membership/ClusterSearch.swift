@@ -1,11 +1,11 @@
 import PeerProtocol
 import Primitives
 
-/// What a node says about itself in the handshake of each link. It fits into a field of 64 bits that programs of
+/// What a node says about itself in the handshake of each link. It fits into a field of 64 bits that versions at
 /// feature level 2 and below leave at 0, and ignore.
 package struct Introduction: Equatable, Sendable {
     package enum Standing: UInt8, Sendable {
-        /// The program is too old to say.
+        /// The node runs a version that does not report this.
         case unknown = 0
         /// The data directory is empty. The node wants to found a cluster with the others in its file.
         case founding = 1
@@ -13,7 +13,7 @@ package struct Introduction: Equatable, Sendable {
         case joining = 2
         /// The data directory belongs to a cluster.
         case member = 3
-        /// The same, but the directory is a copy of the one that the node ran on before.
+        /// The same, but the directory is a clone of the one that the node ran on before.
         case copy = 4
     }
 
@@ -49,15 +49,14 @@ package struct Introduction: Equatable, Sendable {
 ///
 /// - An empty directory founds a cluster with all nodes of the file, once all of them have met. Nobody votes before
 ///   that, so no node with an empty disk can help to elect a leader that misses acknowledged entries.
-/// - A directory that belongs to a cluster is enough to go on, with two exceptions. A *copy* of a directory first meets
+/// - A directory that belongs to a cluster is enough to start, with two exceptions. A *cloned* directory first meets
 ///   every other member: its original may still be running, and two nodes with one identity would vote twice. And a
 ///   node that was alone in its cluster, but has others in its file, first asks these whether they belong to another
 ///   cluster. Example: three nodes were tried out one by one, and are then started as a cluster.
-/// - A copy that an operator has declared a move needs only a majority, none of which knows its original or a later
+/// - A clone that an operator has declared a move needs only a majority, none of which knows its original or a later
 ///   state of it.
 /// - A disk that was restored block by block looks like the original, but other members know better (`DiskWatermark`).
-///   If one of them says so, the directory counts as a copy. After a start of its machine, a node waits a moment for
-///   them.
+///   If one of them says so, the directory counts as a clone. After a reboot, a node waits a moment for them.
 package struct ClusterSearch: Sendable {
     package enum Situation: Equatable, Sendable {
         /// The directory is empty.
@@ -74,7 +73,7 @@ package struct ClusterSearch: Sendable {
         case wait([String])
         /// A new cluster of these nodes, by name.
         case found([String: NodeID])
-        /// Go on with what the directory says.
+        /// Enter the cluster that the directory belongs to.
         case enter
         /// This node must not take part.
         case refuse(String)
@@ -93,9 +92,9 @@ package struct ClusterSearch: Sendable {
     private let deadline: Instant
     /// Until when a member waits for the others, which may know that its disk was restored.
     private let witnessesDeadline: Instant
-    /// What another node has said that shows that the disk went back in time.
+    /// A peer's evidence that this disk was rolled back.
     package private(set) var loss: String?
-    /// From when on a majority is enough for a copy. Nil unless an operator has declared it a move.
+    /// The time after which a majority is enough for a clone. Nil unless an operator has declared it a move.
     private var moveDeadline: Instant?
     private var met: [NodeID: Met] = [:]
     private var refusal: String?
@@ -109,7 +108,7 @@ package struct ClusterSearch: Sendable {
     /// How long a node that was alone waits for answers.
     package static let timeout = Interval.seconds(1)
 
-    /// How long a member waits for the others after a start of its machine. They dial it once a second.
+    /// How long a member waits for the others after a reboot. They dial it once a second.
     package static let witnessTimeout = Interval.seconds(2)
 
     /// - Parameter hasRebooted: the machine was started since the node last ran.
@@ -157,7 +156,7 @@ package struct ClusterSearch: Sendable {
         loss = loss ?? reason
     }
 
-    /// An operator says that the copy is complete, and that its original is off. Members that are up get a moment to
+    /// An operator says that the clone is complete, and that its original is off. Members that are up get a moment to
     /// object.
     package mutating func declareMove(at now: Instant) {
         moveDeadline = moveDeadline ?? now + ClusterSearch.witnessTimeout
@@ -221,7 +220,7 @@ package struct ClusterSearch: Sendable {
     private var founding: Step {
         let missing = listed.filter { name in !met.values.contains { $0.name == name } }
         guard missing.isEmpty else { return .wait(missing.sorted()) }
-        // Who asks to join is admitted when the cluster exists.
+        // A node that asks to join is not a founder. It is admitted once the cluster exists.
         var founders = [own.name: own.node]
         for (node, other) in met where listed.contains(other.name) && other.introduction.standing != .joining {
             founders[other.name] = node
@@ -229,9 +228,9 @@ package struct ClusterSearch: Sendable {
         return .found(founders)
     }
 
-    // MARK: Texts
+    // MARK: Refusal messages
 
-    /// Part of every refusal that tells a node to join. Programs of feature level 2 and below write it, too.
+    /// Part of every refusal that tells a node to join. Versions at feature level 2 and below write it, too.
     package static let advice = "start it with --join"
 
     private static let differentClusters = "belong to different clusters"

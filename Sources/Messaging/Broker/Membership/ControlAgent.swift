@@ -27,7 +27,7 @@ final class ControlAgent {
         departure = NodeDeparture(context)
     }
 
-    /// This node has begun to lead the control group, or has ceased to.
+    /// This node has gained or lost the leadership of the control group.
     func roleChanged(_ replica: Replica) {
         controlLeader = nil
         guard replica.raft.role == .leader else { return }
@@ -94,7 +94,7 @@ final class ControlAgent {
         while let first = controlRequests.first, first.deadline <= context.now {
             controlRequests.removeFirst()
             context.outbox.controlReplies.append(
-                (first.token, .refused("the control leader did not answer: look, then retry"))
+                (first.token, .refused("the control leader did not answer: check the status, then retry"))
             )
         }
     }

@@ -80,8 +80,8 @@ final class ControlFollower {
                 .end(
                     .control,
                     index: entry.index,
-                    reason: "the cluster was made with \(setting) = \(made), the file says \(wanted): set it back, "
-                        + "the number is fixed at creation"
+                    reason: "the cluster was created with \(setting) = \(made), but the file says \(wanted): "
++ "change it back, because the number is fixed at creation"
                 )
             )
             return

@@ -31,14 +31,14 @@ extension ControlLeader {
                 return .refused("there is no \(partition)")
             }
             guard let member = control.member(node), !member.isLeaving, context.isReachable(node) else {
-                return .refused("\(node) is not a node that could take it")
+                return .refused("\(node) cannot take the partition: it is unknown, leaving or unreachable")
             }
             var replicas = placement.replicas
             var list = replicas[Int(partition.rawValue)].filter { $0 != node }
             // If the node had no replica of the partition, it replaces the current owner in the list.
             if list.count == replicas[Int(partition.rawValue)].count { list.removeFirst() }
             replicas[Int(partition.rawValue)] = [node] + list
-            guard replicas != placement.replicas else { return .refused("it is there already") }
+            guard replicas != placement.replicas else { return .refused("that node is already the preferred owner") }
             return answer(place(replicas, for: control.plannedFor))
         case .setLeaving(let node, let isLeaving):
             guard let member = control.member(node) else { return .refused("\(node) is not a node of this cluster") }
@@ -49,7 +49,7 @@ extension ControlLeader {
             return answer(.setLeaving(node, isLeaving))
         case .setWeight(let node, let weight):
             guard control.member(node) != nil else { return .refused("\(node) is not a node of this cluster") }
-            guard (1...100).contains(weight) else { return .refused("a weight is 1 to 100") }
+            guard (1...100).contains(weight) else { return .refused("the weight must be between 1 and 100") }
             return answer(.setWeight(node, Int(weight)))
         case .forget(let node):
             guard let member = control.member(node) else { return .notMember }
@@ -61,13 +61,13 @@ extension ControlLeader {
             if isThere(node), replica.raft.membership.isVoter(node) {
                 return .refused("it still votes in the control group: another node takes its place first")
             }
-            // Only nodes that were not leaving are refused when they come back with their old disk. This one did not
-            // get to the end.
+            // A removed node is barred from returning with its old disk only if it was not leaving. This one died
+            // before it had finished leaving, so the flag is cleared first.
             if !isThere(node), member.isLeaving { propose(.setLeaving(node, false)) }
             return answer(.remove(node))
         case .write(let change):
             guard control.featureLevel >= FeatureLevel.clusterRecords else {
-                return .refused("all nodes need a newer program first (feature level 2)")
+                return .refused("all nodes need a newer version first (feature level 2)")
             }
             guard change.revision == control.records.revision else { return .outdated }
             guard control.records.accepts(change) else {
@@ -87,6 +87,6 @@ extension ControlLeader {
 }
 
 extension ControlReply {
-    /// The leader takes one change at a time. Older leaders say the same.
+    /// The leader takes one change at a time. Older versions send the same text, and callers compare it.
     package static let isChanging = ControlReply.refused("another change is under way: try again")
 }

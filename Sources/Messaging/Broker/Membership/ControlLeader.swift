@@ -6,7 +6,7 @@ import Raft
 /// The work of the control group's leader: it admits nodes, replaces lost ones, and makes the placement table. It takes
 /// one step at a time, and each step is committed before it looks for the next.
 ///
-/// It exists only while this node leads the control group, so all that it has observed is of this leadership.
+/// It exists only while this node leads the control group, so no observation carries over to a later leadership.
 final class ControlLeader {
     let context: ShardContext
     let replica: Replica
@@ -19,9 +19,9 @@ final class ControlLeader {
     /// Nodes whose refusal was already reported.
     private var refused: Set<NodeID> = []
     private let begunAt: Instant
-    /// What the files of other members say.
+    /// The settings in each member's configuration file.
     private var words: [NodeID: SharedSettings] = [:]
-    /// The members for whom all words were counted, and changed nothing.
+    /// The members as of the last tally, if it changed nothing and no settings have been reported since.
     private var counted: [NodeID] = []
     /// The loads that each node last reported, and when.
     private var nodeLoads: [(node: NodeID, at: Instant, loads: [PartitionLoad])] = []
@@ -47,7 +47,7 @@ final class ControlLeader {
     var settings: BrokerSettings { context.settings }
     var now: Instant { context.now }
 
-    /// False once this node has lost the leadership, or when a change is under way.
+    /// False once this node has lost the leadership, or when a change is in progress.
     private var isIdle: Bool {
         replica.raft.role == .leader && replica.raft.hasCommittedInTerm && control.placement != nil
             && replica.raft.transferringTo == nil && replica.raft.appliedIndex == replica.raft.lastIndex

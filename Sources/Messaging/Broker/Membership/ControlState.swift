@@ -16,8 +16,8 @@ package struct ControlState: Equatable, Sendable {
     /// The nodes that `placement` was made for. While they stay the same, the table does too, even if an operator
     /// changed it.
     package private(set) var plannedFor: [PlacementNode] = []
-    /// Nodes that were forgotten, or given up in a recovery after the loss of a majority. Their identities are never
-    /// admitted again, whatever their disks hold. The newest is last.
+    /// Nodes that were forgotten, or removed by force in a recovery after the loss of a majority. Their identities are
+    /// never admitted again, whatever their disks hold. The newest is last.
     package private(set) var formerNodes: [FormerNode] = []
     /// The feature level of the cluster. Formats of a higher level are not used. It never goes down.
     package private(set) var featureLevel: UInt16 = FeatureLevel.initial
@@ -38,7 +38,7 @@ package struct ControlState: Equatable, Sendable {
 
     package func member(named name: String) -> ClusterNode? { members.first { $0.name == name } }
 
-    // Asked for each message of a peer. Without inlining, the caller copies the whole state.
+    // Called for each message of a peer. Without inlining, the caller copies the whole state.
     @inline(__always)
     package func isFormer(_ id: NodeID) -> Bool { formerNodes.contains { $0.id == id } }
 
@@ -246,7 +246,7 @@ package struct ControlState: Equatable, Sendable {
     }
 }
 
-/// A node whose disk was given up.
+/// A node that was removed by force, and may not return with its old data directory.
 package struct FormerNode: Equatable, Sendable {
     package var id: NodeID
     package var name: String
@@ -261,7 +261,7 @@ package struct FormerNode: Equatable, Sendable {
 package struct QuorumRecovery: Equatable, Sendable {
     package var time: Timestamp
     package var lost: [NodeID]
-    /// The partitions that continue from a single copy, which may lack acknowledged commands.
+    /// The partitions that continue from a single replica, which may lack acknowledged commands.
     package var partitions: [PartitionID]
 
     package init(time: Timestamp, lost: [NodeID], partitions: [PartitionID]) {

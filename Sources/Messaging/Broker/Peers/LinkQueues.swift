@@ -19,7 +19,7 @@ struct LinkQueues {
     /// The bytes that all shards have sent to the node, and that the network has not taken yet.
     func bytesWaiting(for node: NodeID) -> Int { self[node]?.value ?? 0 }
 
-    /// The nodes whose links have no room for the entries of this leader.
+    /// The peers whose links are too congested for this leader's entries.
     func congestedPeers(of replica: Replica, limits: LinkLimits) -> [NodeID] {
         links.compactMap { node, waiting in
             let bytes = waiting.value

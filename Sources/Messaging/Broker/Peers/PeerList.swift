@@ -8,7 +8,7 @@ struct Peer {
     var isSuspected = false
     /// As the node last reported. A node that is drained, or whose disk has problems, gets no leaderships.
     var mayLead = true
-    /// As the node last reported: its disk has room for guaranteed messages.
+    /// As the node last reported: its disk has space for guaranteed messages.
     var hasRoom = true
     /// As the node last reported.
     var isShortOfMemory = false

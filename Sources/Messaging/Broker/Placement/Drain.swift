@@ -10,7 +10,7 @@ package struct Drain: Sendable {
         case serving
         case handingOver = "handing over"
         case movingClients = "moving clients"
-        /// No client is left. The node stays in this phase until it ends or returns to service.
+        /// No client is left. The node stays in this phase until it exits or returns to service.
         case empty
     }
 
@@ -64,7 +64,7 @@ package struct Drain: Sendable {
 
     package init() {}
 
-    /// Begins a drain. If one is already under way, it keeps its plan.
+    /// Begins a drain. If one is already in progress, it keeps its plan.
     package mutating func begin(_ plan: Plan, now: Instant, into directives: inout [Directive]) {
         guard phase == .serving else { return }
         self = Drain()
@@ -74,7 +74,7 @@ package struct Drain: Sendable {
         directives.append(.retire)
     }
 
-    /// Shortens the drain that is under way, so that it ends within `budget` from now.
+    /// Shortens the drain in progress, so that it ends within `budget` from now.
     package mutating func hasten(within budget: Interval, now: Instant) {
         guard let began else { return }
         plan.budget = min(plan.budget, now + budget - began)

@@ -17,7 +17,7 @@ final class LeadershipTransfers {
         var giver: NodeID?
     }
 
-    /// The most transfers under way at a time. Each transfer pauses the publishes of its partition for a moment, and
+    /// The most transfers in flight at a time. Each transfer pauses the publishes of its partition for a moment, and
     /// all of them use the other nodes' disks.
     private static let atOnce = 8
     /// A transfer that has not led to a new leader within this time is repeated.
@@ -66,13 +66,13 @@ final class LeadershipTransfers {
         tellStanding()
     }
 
-    /// The number of groups that this node leads and that another node could take over at once.
+    /// The number of groups that this node leads and that another node could take over immediately.
     var left: Int { context.replicas.all.count { $0.raft.role == .leader && context.successor(of: $0) != nil } }
 
     /// Tells the other nodes whether this node takes leaderships. Only shard 0 does this.
     ///
-    /// After a problem with its disk, the node takes no leaderships until the disk has been well for `settleIn`. Such a
-    /// problem often returns soon, and each time all leaderships would move.
+    /// After a problem with its disk, the node takes no leaderships until the disk has been healthy for `settleIn`.
+    /// Such a problem often returns soon, and each time all leaderships would move.
     private func tellStanding() {
         let mayStand = mayLead && (isStanding || context.now - diskWellSince >= context.settings.settleIn)
         guard context.settings.shard == 0, mayStand != isStanding else { return }
@@ -100,8 +100,9 @@ final class LeadershipTransfers {
         replica.mark()
     }
 
-    /// The condition of the disk has changed. While the disk is not well, the node hands its leaderships to nodes whose
-    /// disks are, and does not campaign by itself. Nothing is acknowledged in the meantime that is not durable here.
+    /// The condition of the disk has changed. While the disk is unhealthy, the node hands its leaderships to nodes
+    /// whose disks are, and does not campaign by itself. Nothing is acknowledged in the meantime that is not durable
+    /// here.
     func diskChanged() {
         if context.disk == .well {
             diskWellSince = context.now

@@ -115,7 +115,7 @@ struct FrequentNames {
 struct BusyNames {
     /// One publish in this many is counted.
     static let publishSampling = 8
-    /// One unit of Redis commands in this many is decoded for its keys.
+    /// One batch of Redis commands in this many is decoded for its keys.
     static let batchSampling = 64
 
     private var names = FrequentNames()
@@ -132,7 +132,7 @@ struct BusyNames {
         names.count(room.bytes, partition, weight: BusyNames.publishSampling)
     }
 
-    /// Counts the keys of a unit if it is drawn as a sample.
+    /// Counts the keys of a batch if it is drawn as a sample.
     mutating func sample(batch: ArraySlice<UInt8>, _ partition: PartitionID) {
         guard random.next() % UInt64(BusyNames.batchSampling) == 0,
             let batch = batch.withUnsafeBytes({ try? KeyBatch(decoding: $0) })
@@ -158,7 +158,7 @@ package struct LoadRule: Equatable, Sendable {
     /// `settled`. The distance between the two prevents repeated alarms and moves at the threshold.
     package static let imbalance = 0.2
     package static let settled = 0.15
-    /// The least time between two moves, so that the transfer is done and the rates have adapted.
+    /// The minimum time between two moves, so that the transfer is done and the rates have adapted.
     static let pause = Interval.seconds(15)
     /// A partition that was moved is not moved again for this long.
     static let rest = Interval.seconds(150)

@@ -3,10 +3,11 @@ import PeerProtocol
 import Primitives
 import Rooms
 
-/// One side of a call between an owner and a relay: the items that it has to send, and how far it has received.
+/// One side of a *call*, which is a presence synchronization session between an owner and a relay. It holds the items
+/// to send and the number of the last batch received.
 ///
-/// One batch is under way at a time, and is repeated until the other side has noted it. Items gather in the meantime,
-/// so a crowd that joins at once takes few messages, and never fills the queue of a link.
+/// One batch is in flight at a time, and is repeated until the other side has acknowledged it. Items gather in the
+/// meantime, so a crowd that joins at once takes few messages, and never fills the queue of a link.
 struct PresenceFeed<Item: PresenceItem> {
     private var queue: Deque<Item> = []
     private var underWay: (items: [Item], since: Instant)?
@@ -26,7 +27,7 @@ struct PresenceFeed<Item: PresenceItem> {
         if isPressing { self.isPressing = true }
     }
 
-    /// Returns the batch to send now: the next one, or the last one again if it was not noted within `timeout`.
+    /// Returns the batch to send now: the next one, or the last one again if it was not acknowledged within `timeout`.
     mutating func batch(at now: Instant, timeout: Interval) -> (number: UInt64, items: [Item])? {
         if let (items, since) = underWay {
             guard now - since >= timeout else { return nil }

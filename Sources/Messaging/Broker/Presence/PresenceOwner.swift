@@ -6,8 +6,8 @@ import Rooms
 /// Who is in the rooms of a partition, in the whole cluster. This is soft state of the partition's owner, which it
 /// makes when the first relay asks for it.
 ///
-/// The owner calls every node, and each names its members. Until all have done so or count as gone, the owner tells
-/// nobody anything: members that have stayed through a failover would seem to be missing.
+/// The owner opens a call (see `PresenceFeed`) to every node, and each reports its members. Until all have done so or
+/// count as gone, the owner answers nobody, because members that stayed through a failover would appear to be missing.
 final class PresenceOwner {
     /// The owner's side of the calls to one node.
     private final class Line {
@@ -17,7 +17,7 @@ final class PresenceOwner {
         var call: UInt64
         /// When to send the call, or repeat it. Nil once the node has answered.
         var callAt: Instant? = .zero
-        /// The node has named all its members at least once.
+        /// The node has reported all its members at least once.
         var isKnown = false
         var feed = PresenceFeed<PresenceNews>()
         var watched: Set<RoomName> = []
@@ -30,7 +30,7 @@ final class PresenceOwner {
             self.call = call
         }
 
-        /// The node's members stay until it has named them all again.
+        /// The node's members stay until it has reported them all again.
         func callAnew() {
             call += 1
             callAt = .zero
@@ -62,12 +62,12 @@ final class PresenceOwner {
         for line in lines { flush(line) }
     }
 
-    /// The link to the node was reset. The node may be another process when it is back.
+    /// The link to the node was reset. The node may have restarted by the time it reconnects.
     func linkWasLost(to node: NodeID) { line(to: node)?.callAnew() }
 
     private func line(to node: NodeID) -> Line? { lines.first { $0.node == node } }
 
-    /// Keeps a line to every node that is there, and removes the members of those that are gone.
+    /// Keeps a line to every live node, and removes the members of those that are gone.
     private func review() {
         while let row = lines.firstIndex(where: { !isThere($0.node) }) {
             let line = lines.remove(at: row)
@@ -91,7 +91,7 @@ final class PresenceOwner {
         if line(to: node) == nil, isThere(node) { lines.append(Line(node, call: context.random.next() >> 1)) }
     }
 
-    /// Only members of the cluster are called, because other nodes may be too old for that.
+    /// Only members of the cluster are called, because other nodes may run a version without presence.
     private func isThere(_ node: NodeID) -> Bool {
         node == context.settings.node || context.control.member(node) != nil && !context.isLongSilent(node)
     }
@@ -174,7 +174,7 @@ final class PresenceOwner {
 
     /// Removes `limit` members now and the others later. Returns the units of work.
     private func remove(_ gone: ArraySlice<(RoomName, UInt64)>, namedIn calls: Range<UInt64>, limit: Int) -> Int {
-        // The node may have come back and named the member again.
+        // The node may have come back and reported the member again.
         for (room, id) in gone.prefix(limit) where rosters[room]?.call(of: id).map(calls.contains) == true {
             remove(id, from: room)
         }

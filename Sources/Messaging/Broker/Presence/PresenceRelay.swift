@@ -3,7 +3,7 @@ import PeerProtocol
 import Primitives
 import Rooms
 
-/// A node's side of the presence in a partition's rooms. It keeps the node's own members, which it names to every new
+/// A node's side of the presence in a partition's rooms. It keeps the node's own members, which it reports to every new
 /// owner, and a view of each room that clients here watch. It is made when it is first needed.
 final class PresenceRelay {
     private final class Room {
@@ -18,7 +18,7 @@ final class PresenceRelay {
         var events: [PresenceEvent] = []
     }
 
-    /// Owns this.
+    /// The relay owns this object.
     private unowned let relay: Relay
     private let context: ShardContext
     private var rooms: [RoomName: Room] = [:]
@@ -28,7 +28,7 @@ final class PresenceRelay {
 
     /// The owner's last call.
     private var call: UInt64?
-    /// Nil unless that call goes on.
+    /// Nil unless that call is still open.
     private var feed: PresenceFeed<PresenceReport>?
     /// When to ask for a call, if there is none.
     private var helloAt = Instant.zero

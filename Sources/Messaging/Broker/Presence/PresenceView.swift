@@ -4,13 +4,13 @@ import Rooms
 /// The members of a room as a node's subscribers know them.
 ///
 /// The view outlives the room's owners. Each new list is compared with it, so subscribers hear only of the differences:
-/// nothing of those who have stayed, and the leave of everybody whom a former owner had announced.
+/// no event for members who stayed, and a leave for every previously announced member who is gone.
 struct PresenceView {
     /// Nil until the first list is complete.
     private var members: [UInt64: PresenceMember]?
     /// The parts of a list that have arrived.
     private var parts: [PresenceMember]?
-    /// When the first subscriber began to watch. Those who were there before are no news.
+    /// When the first subscriber began to watch. Members who joined earlier are not announced.
     private let since: Timestamp
 
     init(since: Timestamp) { self.since = since }

@@ -1,15 +1,15 @@
 import Rooms
 
-/// The members of one room in the whole cluster, sorted by id, so that a page goes on where the last one has ended,
+/// The members of one room in the whole cluster, sorted by id, so that a page continues where the last one ended,
 /// whoever has come or gone in between and whichever node answers.
 struct Roster {
     private struct Row {
         var member: PresenceMember
-        /// The call in which the member's node has last named it.
+        /// The call in which the member's node has last reported it.
         var call: UInt64
     }
 
-    /// Stands for a user by one of its members, so that the name needs no storage of its own.
+    /// Represents a user by one of its members, so that the name needs no storage of its own.
     private struct User: Hashable {
         let member: PresenceMember
 
@@ -65,14 +65,14 @@ struct Roster {
         return true
     }
 
-    /// The call in which a member was last named, or nil if there is no such member.
+    /// The call in which a member was last reported, or nil if there is no such member.
     func call(of id: UInt64) -> UInt64? {
         guard !runs.isEmpty else { return nil }
         let (run, index) = place(of: id)
         return index < runs[run].count && runs[run][index].member.id == id ? runs[run][index].call : nil
     }
 
-    /// Returns the ids of the members that were last named in one of these calls.
+    /// Returns the ids of the members that were last reported in one of these calls.
     func ids(namedIn calls: Range<UInt64>) -> [UInt64] {
         runs.joined().filter { calls.contains($0.call) }.map(\.member.id)
     }
@@ -101,7 +101,7 @@ struct Roster {
         return (run, Roster.first(below: runs[run].count) { runs[run][$0].member.id >= id })
     }
 
-    /// Bisects. Returns `end` if no index is far enough.
+    /// Binary search. Returns `end` if no index is far enough.
     private static func first(below end: Int, isFarEnough: (Int) -> Bool) -> Int {
         var (low, high) = (0, end)
         while low < high {

@@ -27,10 +27,11 @@ final class DoubtTracker {
         let hasTimedOut = context.doubt == .keys && context.now - context.begunAt >= context.settings.doubtTimeout
         var isOver = true
         for replica in context.replicas.all where replica.raft.mayLackEnd {
-            // The sync policy allows this loss, so a node that does not come back must not stop the others for ever.
+            // The sync policy allows this loss, so a node that does not come back must not stop the others forever.
             if hasTimedOut, replica.raft.leader == nil {
                 replica.raft.markRepaired()
-                // Whoever is elected with this vote cannot know that it was in doubt.
+                // A leader elected with this vote cannot know that the voter was in doubt, so this node reports the
+                // possible loss.
                 if let partition = replica.group.partition { notePossibleLoss(in: partition) }
             }
             if replica.raft.endDoubtIfRepaired() { replica.mark() }
@@ -41,7 +42,7 @@ final class DoubtTracker {
         context.outbox.decisions.append(.caughtUp(shard: context.settings.shard))
     }
 
-    /// The replica's log has holes, and this node is to keep it.
+    /// The replica's log has holes, and the placement table assigns it to this node.
     private func awaitsRepair(_ replica: Replica) -> Bool {
         guard replica.isFaulty else { return false }
         guard let partition = replica.group.partition else { return true }

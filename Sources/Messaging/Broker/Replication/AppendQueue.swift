@@ -90,7 +90,8 @@ final class AppendQueue {
         }
     }
 
-    /// Sends messages of a group. Messages to this node itself, such as a candidate's own vote, are stepped at once.
+    /// Sends messages of a group. Messages to this node itself, such as a candidate's own vote, are stepped
+    /// immediately.
     private func deliver(_ messages: [RaftMessage], from replica: Replica) {
         for message in messages {
             if message.to == context.settings.node {

@@ -37,7 +37,7 @@ final class Elections {
         }
     }
 
-    /// Schedules a campaign after `spacing` times this node's rank: its place among the group's live voters in
+    /// Schedules a campaign after `spacing` times this node's rank: its position among the group's live voters in
     /// placement order, where the preferred owner is first. Replicas that are replaying come last.
     private func scheduleCampaign(_ replica: Replica, without dead: NodeID?, spacing: Interval) {
         guard replica.raft.membership.isVoter(context.settings.node), !replica.isFaulty, leaderships.mayLead else {
@@ -47,7 +47,7 @@ final class Elections {
         if let partition = replica.group.partition, let table = context.control.placement {
             order = table.replicas[Int(partition.rawValue)]
         }
-        // The others first get the time to repeat their campaigns.
+        // A replaying replica waits long enough for all others to campaign and to retry.
         var rank = replica.replay.isReplaying ? UInt64(order.count) + 6 : 0
         for node in order {
             if node == context.settings.node { break }

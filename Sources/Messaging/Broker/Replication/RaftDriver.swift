@@ -126,7 +126,7 @@ final class RaftDriver {
         while replica.raft.takeReadyIfAny(into: &replica.ready) {
             process(replica)
             if pauseIfOverBudget(replica) { postponedReplicas.append(replica) }
-            // A commit makes room for the commands gathered in the meantime.
+            // A commit frees the pipeline for the commands gathered in the meantime.
             if replica.raft.role == .leader { replica.owner?.propose() }
         }
         if replica.group != .control, !replica.isFaulty { replica.saver.consider() }

@@ -16,7 +16,7 @@ final class Replica {
     var isRemoved = false
     /// The term and vote that storage was last given. A change is always synced, whatever the setting for keys.
     var syncedVote: Vote?
-    /// The number of appends under way in storage.
+    /// The number of appends in flight in storage.
     var pendingAppends = 0
     /// When the next campaign in rank order is due.
     var campaignAt: Instant?
@@ -33,7 +33,7 @@ final class Replica {
     /// The state of a snapshot that storage has installed and Raft has not accepted yet.
     var installed: Installed?
 
-    /// What the group agrees on, with the object that has this replica's copy of it.
+    /// The kind of state machine, with the object that holds it.
     enum Kind {
         /// The broker has the control group's state, because it concerns the whole node.
         case control
@@ -121,12 +121,12 @@ final class Replica {
         mark()
     }
 
-    /// Reports an entry that this program cannot apply. The process must stop.
+    /// Reports an entry that this version cannot apply. The process must stop.
     func fail(at index: LogIndex, _ reason: String) {
         context.outbox.decisions.append(.end(group, index: index, reason: reason))
     }
 
-    /// The group's index in tables by group.
+    /// The group's index in per-group arrays.
     var row: Int { Int(group.rawValue) }
 
     /// The partition's state machine and ownership. Nil for the control group.
@@ -162,7 +162,7 @@ final class Replica {
         }
     }
 
-    /// Passes an entry that contains no command.
+    /// Skips an entry that contains no command.
     func skip(to index: LogIndex) {
         switch kind {
         case .control: break

@@ -138,7 +138,8 @@ final class Replicas {
             context.outbox.decisions.append(.end(group, index: 0, reason: "\(error)"))
             return
         }
-        // At the start, no leader is known. The preferred owner campaigns at once, and the others wait in rank order.
+        // At the start, no leader is known. The preferred owner campaigns immediately, and the others wait in rank
+        // order.
         if let replica = self[group], !replica.isFaulty,
             let rank = table.replicas(of: partition).firstIndex(of: context.settings.node)
         {

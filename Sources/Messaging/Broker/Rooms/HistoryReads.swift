@@ -4,8 +4,8 @@ import Rooms
 
 /// The histories that an owner is reading from its log, and who waits for them.
 ///
-/// Whoever asks for a part that is being read joins that reading. On a slow disk, relays give up and ask again:
-/// readings of their own would make the disk slower still, and none of them would ever be done in time.
+/// Requests for the same range share one read. On a slow disk, relays time out and retry. Separate reads would slow the
+/// disk down further, and none of them would ever finish in time.
 struct HistoryReads {
     /// Equal parts have the same messages.
     struct Part: Hashable {
@@ -13,7 +13,7 @@ struct HistoryReads {
         var epoch: UInt64
         var from: UInt64
         var limit: Int
-        /// No message from this offset on is in the answer. Nil for registrations, which go on from any answer.
+        /// No message from this offset on is in the answer. Nil for registrations, which can continue from any reply.
         var end: UInt64?
         /// It includes messages that a cursor holds beyond retention.
         var readsHeld = false
@@ -41,7 +41,7 @@ struct HistoryReads {
         askers[part]?.contains { $0.deadline > now } ?? false
     }
 
-    /// Ends the reading, and returns those who still wait for it.
+    /// Ends the read, and returns those who still wait for it.
     mutating func finish(_ part: Part, at now: Instant) -> [Asker] {
         let all = askers.removeValue(forKey: part) ?? []
         count -= all.count
@@ -98,7 +98,7 @@ extension RoomOwner {
     private func answer(_ part: HistoryReads.Part, _ scan: LogScan?) {
         let askers = histories.finish(part, at: now)
         guard !askers.isEmpty else { return }
-        // Retention may have removed messages during the read, so the head is computed again. If the room has ended,
+        // Retention may have removed messages during the read, so the head is computed again. If the room was deleted,
         // the messages belong to its former epoch.
         let time = max(state.now, context.wall)
         let head = part.readsHeld ? state.head(of: part.room) : state.head(of: part.room, at: time)
@@ -106,7 +106,8 @@ extension RoomOwner {
         for asker in askers {
             var reply = asker.reply
             if let scan, head.epoch == part.epoch {
-                // Who only reads must not take the messages since then for read.
+                // A plain read keeps the end that the room had when it was requested. Otherwise the reader would assume
+                // that the reply covers the messages published since.
                 let next = part.end == nil ? head.next : max(reply.head.next, head.first)
                 reply.head = RoomHead(epoch: head.epoch, first: head.first, next: next)
                 reply.publications = publications

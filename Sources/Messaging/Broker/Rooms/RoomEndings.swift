@@ -1,23 +1,23 @@
 import Primitives
 import Rooms
 
-/// Decides which rooms of a partition end, and when. A room ends when it is empty and has no subscribers.
+/// Decides which rooms of a partition are deleted, and when. A room is deleted when it is empty and has no subscribers.
 ///
-/// A subscriber must never see a new epoch of a room that it is subscribed to. So no room ends while nodes may not have
-/// registered their rooms yet, which is the case after a change of owner and after a lost link.
+/// A subscriber must never see a new epoch of a room that it is subscribed to. So no room is deleted while nodes may
+/// not have registered their rooms yet, which is the case after a change of owner and after a lost link.
 struct RoomEndings {
     struct Command {
         var ending: [RoomName]
         var told: [RoomName]
     }
 
-    /// The most rooms that one command ends, and the most names whose epochs it keeps.
+    /// The most rooms that one command deletes, and the most names whose epochs it keeps.
     private static let most = 4096
 
     /// Rooms that are named in a command that is not applied yet.
     private var ending: Set<RoomName> = []
     private var lastEnd = Instant.zero
-    /// Rooms that do not exist, but whose epochs were told to somebody since rooms last ended.
+    /// Rooms that do not exist, but whose epochs were given to a subscriber since the last deletion.
     private var told: Set<RoomName> = []
     /// When `told` reaches this size, the rooms without listeners are removed from it.
     private var toldMost = RoomLimits().roomsPerPartition
@@ -37,8 +37,8 @@ struct RoomEndings {
     /// The command was applied.
     mutating func ended() { ending = [] }
 
-    /// Returns whether a node may register the room at once. If not, the answer must wait, because the room may be
-    /// about to end.
+    /// Returns whether a node may register the room immediately. If not, the answer must wait, because the room may be
+    /// about to be deleted.
     mutating func mayRegister(
         _ room: RoomName,
         _ state: PartitionState,
@@ -51,7 +51,7 @@ struct RoomEndings {
         else { return true }
         if !ending.isEmpty { return false }
         if !state.contains(room) {
-            // If no room ends for a long time, `told` must not grow with rooms whose subscribers have left.
+            // If no room is deleted for a long time, `told` must not grow with rooms whose subscribers have left.
             if told.count >= toldMost {
                 told = told.filter { audience.hasListeners($0) }
                 toldMost = max(RoomLimits().roomsPerPartition, 2 * told.count)
@@ -61,16 +61,16 @@ struct RoomEndings {
         return true
     }
 
-    /// Returns whether rooms may end at this moment. With `isPressing`, rooms are scarce. Otherwise, clients that have
-    /// to reconnect get the same time as after the end of a subscription, and there is one ending per second at most,
-    /// because the epochs that clients were told are only remembered for a number of endings.
+    /// Returns whether rooms may be deleted now. `isPressing` means that the partition is near its room limit.
+    /// Otherwise, reconnecting clients get the same grace period as after an unsubscribe, and there is at most one
+    /// deletion per second, because the epochs given to clients are only remembered for a limited number of deletions.
     func mayEnd(isPressing: Bool, at now: Instant, _ settings: BrokerSettings) -> Bool {
         let known = interestLostAt + settings.registrationTime
         return ending.isEmpty && now >= (isPressing ? known : known + settings.vacancy)
             && (isPressing || now - lastEnd >= .seconds(1))
     }
 
-    /// Returns the commands that end the rooms which are due, and how many rooms were looked at.
+    /// Returns the commands that delete the rooms which are due, and how many rooms were looked at.
     mutating func next(
         _ state: inout PartitionState,
         _ audience: Audience,

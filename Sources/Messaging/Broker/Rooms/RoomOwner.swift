@@ -17,7 +17,7 @@ final class RoomOwner: Owner {
     private(set) var audience: Audience
     /// Nil until a relay needs it in this term.
     private(set) var presence: PresenceOwner?
-    /// Nil until the cluster knows tables.
+    /// Nil until the cluster's feature level supports keyed rooms.
     private var tables: TableKeeper?
     private var batch: RoomEntryWriter?
     private var reads = ConfirmedReads<(read: Read, node: NodeID)>()
@@ -162,7 +162,7 @@ final class RoomOwner: Owner {
     override func tellEffects() {
         var results: [PublishedResults] = []
         var rooms: [(name: RoomName, epoch: UInt64, nodes: [NodeID], receivers: Int, publications: [Publication])] = []
-        // All rows but the last. Most entries concern a single room, and need no table.
+        // All rows but the last. Most entries concern a single room, and need no dictionary.
         var roomRow: [RoomName: Int] = [:]
         /// Returns the row of the room.
         func spread(_ publication: Publication, in room: RoomName, _ epoch: UInt64) -> Int {
@@ -303,7 +303,7 @@ final class RoomOwner: Owner {
 
     /// Proposes scheduled messages that are due, and returns the units of work.
     private func release(limit: Int) -> Int {
-        // An entry that is being gathered has its time already, and no message may get one before its own.
+        // An entry that is being gathered has its time already, and no message may be stamped earlier than it is due.
         closeOldBatch()
         let time = batch?.timestamp ?? timeOfEntry()
         let (releases, units) = state.takeReleases(at: time, limit: limit) { release, due in
@@ -467,7 +467,7 @@ final class RoomOwner: Owner {
         return withState { $0.isExpiryDue(at: time) }
     }
 
-    /// Each of these publishes may create a room. If that could exceed the limit, empty rooms end first.
+    /// Each of these publishes may create a room. If that could exceed the limit, empty rooms are deleted first.
     private func makeRoom(for publishes: Int) {
         let mayFill = withState {
             $0.roomLimit - $0.roomCount < 2 * publishes && $0.format >= PartitionState.endingFormat
@@ -490,7 +490,7 @@ final class RoomOwner: Owner {
         return visited
     }
 
-    /// Returns false if the answer must wait, because the room may be about to end.
+    /// Returns false if the answer must wait, because the room may be about to be deleted.
     private func mayRegister(_ room: RoomName) -> Bool {
         endings.mayRegister(room, state, audience, context.settings)
     }
@@ -512,14 +512,14 @@ final class RoomOwner: Owner {
         }
     }
 
-    /// One step of a sweep ends with the entry in which it has reached this many messages, and a part likewise with
-    /// this many rooms.
+    /// Limits both the messages that one step of a sweep visits and the rooms that one command moves. It is checked
+    /// between entries.
     private static let sweepStep = 2048
 
     /// Returns the units of work.
     private func goOn(_ begun: LogSweep, _ entries: ArraySlice<Entry>?) -> Int {
         guard let end = sweep.end else { return 0 }
-        // The log was cut in the meantime, or the disk failed. A later sweep tries again.
+        // The log was compacted in the meantime, or the disk failed. A later sweep tries again.
         guard var entries, entries.first?.index == begun.index else {
             sweep.finish(isWhole: false)
             return 0

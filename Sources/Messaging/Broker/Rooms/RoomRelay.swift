@@ -66,7 +66,7 @@ final class RoomRelay: Relay {
     private var presence: PresenceRelay?
     /// Nil unless the lifecycle room is in this partition.
     private var lifecycle: LifecycleFeed?
-    /// Stands for `lifecycle` where requests name their hub.
+    /// The hub number in requests that `lifecycle` makes.
     private static let ownHub = -1
 
     init(partition: PartitionID, context: ShardContext) {
@@ -341,7 +341,7 @@ final class RoomRelay: Relay {
         // Nodes do not learn at the same instant that a room's class has changed. So the message counts, not the class.
         guard epoch != 0 else { return forward(name, epoch: 0, publications) }
         guard room.state == .live else { return }
-        // An empty list stands for messages that the owner's link had no room for.
+        // An empty list means that the owner shed messages because its link was saturated.
         guard let first = publications.first, let last = publications.last else { return register(name) }
         if epoch == room.epoch, first.offset == room.next {
             rooms[name]?.next = last.offset + 1
@@ -362,7 +362,7 @@ final class RoomRelay: Relay {
     private func registered(_ reply: FetchReply, _ room: Room) {
         let name = reply.room
         if !room.isStored, room.epoch != 0, room.epoch != reply.head.epoch {
-            // Nobody has a position in such a room. If its new history has messages, all of them are news.
+            // Nobody has a position in such a room. If its new history has messages, all of them are delivered.
             rooms[name]?.epoch = reply.head.epoch
             rooms[name]?.next = reply.head.first
             tell(.resumed(name, epoch: reply.head.epoch, next: reply.head.first), hubs: room.hubs)
@@ -610,7 +610,7 @@ final class RoomRelay: Relay {
         if cursors.count >= 4096 { cursorsDue = now }
     }
 
-    /// Programs below feature level 3 know a consumer by its name only, without its user.
+    /// Versions below feature level 3 know a consumer by its name only, without its user.
     private func known(_ consumer: [UInt8]) -> [UInt8] {
         context.control.featureLevel < FeatureLevel.userCursors ? ConsumerName.withoutUser(consumer) : consumer
     }

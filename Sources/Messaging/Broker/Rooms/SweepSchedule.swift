@@ -9,7 +9,7 @@ import Rooms
 /// everything that is retained. The more that is, the longer the sweep waits: at most one mebibyte is moved per
 /// `cleanup`.
 struct SweepSchedule {
-    /// The sweep ends at this index. Nil if no sweep is under way.
+    /// The sweep ends at this index. Nil if no sweep is in progress.
     private(set) var end: LogIndex?
     private var last = Instant.zero
     /// The state's `forgottenBytes` when the last sweep began.
@@ -28,7 +28,7 @@ struct SweepSchedule {
         let (log, retained, forgotten) = (state.logBytes, state.retainedBytes, state.forgottenBytes)
         // For data that expired before this owner's first sweep, only the size of the log shows whether it was swept.
         let hasExpired = finished.map { $0 != forgotten } ?? (forgotten > 0 || log / 2 > retained)
-        // Orders, refused publishes and acknowledgements fill the log, too, although nothing expires.
+        // Room operations, refused publishes and acknowledgements fill the log, too, although nothing expires.
         let isWasteful = log >= settings.sweepBytes && log / 4 >= retained
         // Writes are refused until something is freed, so a smaller gain is worth the work.
         let isUrgent = isDiskFull && hasExpired && log - retained >= max(settings.sweepBytes, log / 8)

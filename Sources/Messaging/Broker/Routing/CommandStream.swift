@@ -154,7 +154,7 @@ struct CommandStream {
     }
 
     /// Returns the commands whose clients have waited too long. They stay in the stream, because they may be in the log
-    /// already, and because the commands behind them must keep their sequence numbers.
+    /// already, and because the commands after them must keep their sequence numbers.
     mutating func takeOverdue(at now: Instant) -> [Command] {
         var overdue: [Command] = []
         // The relay's own commands have no deadline, and may stand between others.

@@ -74,7 +74,7 @@ extension PeerMessage {
         case .publish(let stream): return stream.commands.reduce(0) { $0 + $1.count }
         case .announce(_, _, let body), .announceCounted(_, _, _, let body): return body.count
         case .publications(_, _, _, let publications): return size(publications)
-        // The bulk lane has its own limit, and takes no room from live messages.
+        // The bulk lane has its own limit, and takes no capacity from live messages.
         case .fetched(let reply): return lane() == .bulk ? 0 : size(reply.publications)
         case .channelReply(_, _, .table(let page)): return size(page.publications)
         case .channelReply(_, _, .scheduled(let page)): return page.messages.reduce(0) { $0 + $1.body.count }

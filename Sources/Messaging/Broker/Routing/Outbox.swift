@@ -49,7 +49,8 @@ package struct Outbox {
 package struct Envelope: Sendable {
     package let to: NodeID
     package let message: PeerMessage
-    /// What the broker has added to the link's count of waiting bytes. Whoever takes the message takes this off.
+    /// What the broker has added to the link's count of waiting bytes. The caller subtracts it when it takes the
+    /// message.
     package let countedBytes: Int
 
     init(_ to: NodeID, _ message: consuming PeerMessage, countedBytes: Int = 0) {
@@ -151,7 +152,7 @@ package enum BrokerDecision: Sendable {
     case agreed(AgreedSettings)
     /// This node no longer belongs to the cluster.
     case leave
-    /// The state machine cannot go on, so the process must stop.
+    /// The state machine cannot continue, so the process must stop.
     case end(GroupID, index: LogIndex, reason: String)
 }
 
@@ -214,7 +215,7 @@ package enum BrokerEvent: Sendable {
 package enum JoinRefusal: Equatable, Sendable {
     /// Another node of the same name is up.
     case nameIsTaken
-    /// The node's program does not support the cluster's feature level.
+    /// The node's version does not support the cluster's feature level.
     case featureLevel(UInt16, cluster: UInt16)
 }
 
@@ -227,7 +228,7 @@ package enum ShardMessage: Sendable {
     case hub(HubMessage)
     /// From Redis to a hub, until the cluster has taken over the rooms.
     case fromRedis(HubMessage)
-    // From the shim to the relay of a key partition.
+    // From the RESP server to the relay of a key partition.
     case keyBatch(hub: Int, RequestToken, PartitionID, batch: ArraySlice<UInt8>, deadline: Instant)
     case keyRead(hub: Int, RequestToken, PartitionID, batch: ArraySlice<UInt8>)
     case cancelWait(PartitionID, ticket: UInt64)

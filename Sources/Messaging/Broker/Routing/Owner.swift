@@ -8,7 +8,7 @@ import Rooms
 /// A replica's copy of a partition's state machine, and the part of the partition that only the leader runs: it orders
 /// commands and answers relays. On followers, that part is idle.
 ///
-/// All but the state machine is soft state, which starts anew with each term in which the replica leads.
+/// All but the state machine is soft state, which starts afresh with each term in which the replica leads.
 class Owner {
     /// The replica owns this.
     unowned(unsafe) final let replica: Replica
@@ -52,7 +52,7 @@ class Owner {
     /// Returns the commands gathered for the next entry, and removes them.
     func takeOpenEntry() -> [UInt8]? { nil }
     var hasOpenEntry: Bool { false }
-    /// The number of entries under way, which delay the next one.
+    /// The number of entries in flight, which delay the next one.
     var entriesUnderWay: UInt64 { replica.raft.uncommittedEntries() }
     /// True if no entry may be proposed for now.
     var isPaused: Bool { false }
@@ -120,7 +120,7 @@ class Owner {
 
     // MARK: Proposing
 
-    /// Queues a complete entry behind those that already wait.
+    /// Queues a complete entry after those that already wait.
     final func enqueue(_ entry: [UInt8]) { queued.append(entry) }
     final var hasQueued: Bool { !queued.isEmpty }
     /// The entry that will contain the last command gathered so far, unless Raft writes entries of its own first.
@@ -136,8 +136,8 @@ class Owner {
 
     /// Proposes the gathered commands to Raft. Entries that Raft cannot accept yet stay queued, in order.
     ///
-    /// This is group commit at the level of the log: while enough entries are under way, commands gather for the next
-    /// one. A busy partition therefore writes a few large entries, and an idle one writes each command at once.
+    /// This is group commit at the level of the log: while enough entries are in flight, commands gather for the next
+    /// one. A busy partition therefore writes a few large entries, and an idle one writes each command immediately.
     final func propose() {
         guard hasOpenEntry || !queued.isEmpty, !context.hold.isActive, !isPaused else { return }
         if queued.isEmpty, entriesUnderWay >= context.settings.entriesInFlight { return }

@@ -25,7 +25,7 @@ class Relay {
     private final var claimedAt = Instant.zero
     /// Since when there has been no reachable owner.
     private final var lostAt: Instant?
-    /// True if there has been no reachable owner for so long that guaranteed messages are refused at once.
+    /// True if there has been no reachable owner for so long that guaranteed messages are refused immediately.
     final private(set) var isDegraded = false
 
     private final var stream: CommandStream
@@ -33,7 +33,7 @@ class Relay {
     private final var lastProgress: Instant
     /// Since when the owner has left the stream unanswered, if that was for so long that it is being sent again.
     private final var stalledAt: Instant?
-    /// Messages outside of the stream that wait for room in the link, and their size.
+    /// Messages outside of the stream that wait for capacity on the link, and their size.
     private final var held: Deque<PeerMessage> = []
     private final var heldBytes = 0
     /// This relay's part of the node's backlog.
@@ -71,7 +71,7 @@ class Relay {
     /// The node that serves the partition, as far as this node knows. It may be unreachable.
     final var claimant: NodeID? { claim?.node }
 
-    /// True if the owner is in reach, but has not repeated its claim. It has probably lost its majority.
+    /// True if the owner is reachable, but has not repeated its claim. It has probably lost its majority.
     final var isOwnerSilent: Bool {
         guard let owner, owner != context.settings.node else { return false }
         return now - claimedAt > context.settings.ownersInterval * 3
@@ -155,7 +155,7 @@ class Relay {
     ///
     /// - Parameter isPaced: the command is a Redis client's. These are read more slowly when much is in flight, and do
     ///   not expect refusals. The limits only hold for them when the stream is stuck, because clients that reconnect
-    ///   after a timeout would let it grow for ever.
+    ///   after a timeout would let it grow forever.
     final func refusal(of command: ArraySlice<UInt8>, isPaced: Bool = false) -> RequestError? {
         if context.lacksRoom(partition), !freesSpace(command) { return .noRoom }
         if isDegraded { return .noQuorum }
@@ -201,7 +201,7 @@ class Relay {
         owner.map { context.links.bytesWaiting(for: $0) > context.settings.link.commands } ?? false
     }
 
-    /// Sends the owner as much as the link and the stream's window have room for.
+    /// Sends the owner as much as the link and the stream's window allow.
     final func flush() {
         isMarked = false
         // An owner that is merely slow has the commands already, so only a few are repeated until it answers.
@@ -228,7 +228,7 @@ class Relay {
         context.send(.publish(commands), to: owner)
     }
 
-    /// Sends the owner a message that is never repeated, as soon as the link has room for it.
+    /// Sends the owner a message that is never repeated, as soon as the link has capacity.
     final func sendOnce(_ message: PeerMessage) {
         if let owner, held.isEmpty, !isLinkFull { return context.send(message, to: owner) }
         held.append(message)

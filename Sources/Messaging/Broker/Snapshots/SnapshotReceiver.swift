@@ -83,7 +83,7 @@ final class SnapshotReceiver {
         context.send(.snapshotProgress(replica.group, index: index, received: received), to: node)
     }
 
-    /// Replaces the replica on disk once no append to the old log is under way.
+    /// Replaces the replica on disk once no append to the old log is in flight.
     func installWhenQuiet() {
         guard let transfer, transfer.isComplete, !isInstalling, replica.pendingAppends == 0 else { return }
         if !replica.isFaulty, !replica.raft.prepareSnapshot(transfer.descriptor) {

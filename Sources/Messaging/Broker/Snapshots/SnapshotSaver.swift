@@ -118,7 +118,7 @@ final class SnapshotSaver {
                 context.hub.budget.allows(.cleanup)
             else { return false }
             // A snapshot that writes more than it frees waits, the longer the larger it is. Scheduled messages count
-            // four times, because they may rest for months.
+            // four times, because they may wait for months.
             let (freed, scheduled) = owner.withState { ($0.bytesBelowFloor - savedBelowFloor, $0.scheduledBytes) }
             let rounds = freed >= roomBytes ? 1 : 1 + (roomBytes + 3 * scheduled) >> 20
             return context.now - savedAt >= context.settings.cleanup * UInt64(rounds)
@@ -130,7 +130,7 @@ final class SnapshotSaver {
         }
     }
 
-    /// Saves the current state of the state machine. The log is cut when the snapshot is on disk.
+    /// Saves the current state of the state machine. The log is compacted when the snapshot is on disk.
     func save() {
         precondition(!isSaving, "a replica saves one snapshot at a time")
         guard let state = replica.snapshot, let applied = replica.applied, applied > 0,
@@ -159,7 +159,7 @@ final class SnapshotSaver {
         isSaving = false
         defer { isSavedToDrop = false }
         guard let bytes else {
-            // Counts half of the bytes again, so that the next attempt comes soon, but not at once.
+            // Counts half of the bytes again, so that the next attempt comes soon, but not immediately.
             bytesSince += bytesBeingSaved / 2
             return
         }
@@ -173,7 +173,7 @@ final class SnapshotSaver {
         context.outbox.storage.append(.dropLog(group: replica.group, below: below))
     }
 
-    /// Returns the first entry that is still needed, by a retained message, a slow follower or a transfer under way.
+    /// Returns the first entry that is still needed, by a retained message, a slow follower or a transfer in flight.
     private func firstNeeded(behind index: LogIndex) -> LogIndex {
         let settings = context.settings
         var below = min(replica.roomOwner?.withState { $0.logFloor } ?? .max, index + 1)

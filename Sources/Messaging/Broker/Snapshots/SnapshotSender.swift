@@ -3,7 +3,7 @@ import Primitives
 import Raft
 
 /// Sends a replica's snapshot to followers that are behind the retained log, or whose disks are damaged. It sends the
-/// state machine's bytes and then the retained log, in chunks, with one chunk under way at a time.
+/// state machine's bytes and then the retained log, in chunks, with one chunk in flight at a time.
 final class SnapshotSender {
     private struct Transfer {
         var descriptor: SnapshotDescriptor

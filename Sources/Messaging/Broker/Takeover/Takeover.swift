@@ -1,11 +1,11 @@
 import Hubs
 import Primitives
 
-/// The record of a cluster whose rooms are still in Redis. When it is removed, they are the cluster's.
+/// The record of a cluster whose rooms are still in Redis. Removing it switches them over to the cluster.
 ///
-/// It is changed only by compare-and-set, and is what keeps nodes from writing to Redis behind the last copy: a node
-/// enters itself before it uses Redis, nobody enters during a pause, and the record is removed only in a pause that
-/// all have left.
+/// It changes only by compare-and-set, and keeps nodes from writing to Redis after the final copy pass: a node
+/// registers here before it uses Redis, no node registers during a pause, and the record is removed only in a pause in
+/// which all nodes have deregistered.
 package struct Takeover: Equatable, Sendable {
     /// A process that may be writing to Redis.
     package struct User: Equatable, Sendable {
@@ -22,7 +22,7 @@ package struct Takeover: Equatable, Sendable {
 
     /// The time in which the last messages are copied.
     package struct Pause: Equatable, Sendable {
-        /// Tells it from other pauses.
+        /// Distinguishes this pause from others.
         package var number: UInt64
         /// After this time, any node ends the pause: the one that copies may have died.
         package var limit: Interval
@@ -88,7 +88,7 @@ package struct TakeoverFollower {
         route = record.pause == nil && record.users.contains(own) ? .redis : .paused
     }
 
-    /// Returns the record as this node wants it to be, or nil if it is content.
+    /// Returns the record as this node wants it to be, or nil if no change is needed.
     ///
     /// - Parameter isSettled: Redis has answered everything that the hubs sent before their route became `.paused`.
     package func change(at now: Instant, isSettled: () -> Bool) -> Takeover? {

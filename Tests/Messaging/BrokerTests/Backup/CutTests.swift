@@ -16,7 +16,7 @@ import Testing
         (1...3).flatMap { cluster.broker($0).cut(for: backup) ?? [] }.sorted { $0.group < $1.group }
     }
 
-    @Test("owners hold back what arrives during a cut, and write it behind the cut")
+    @Test("owners hold back commands during a cut, and write them after the barrier")
     func holds() throws {
         let (cluster, clients) = try Self.start()
         for node in 1...3 { #expect(cluster.broker(node).hold(for: 7)) }
@@ -44,7 +44,7 @@ import Testing
         }
     }
 
-    @Test("owners go on by themselves, and there is no cut then; two backups do not mix")
+    @Test("an expired hold resumes the owners and yields no cut; two backups exclude each other")
     func expires() throws {
         let (cluster, clients) = try Self.start()
         for node in 1...3 { #expect(cluster.broker(node).hold(for: 7)) }

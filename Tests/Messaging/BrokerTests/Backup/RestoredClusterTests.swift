@@ -42,7 +42,7 @@ import Testing
         return (state, cluster)
     }
 
-    @Test("a restored cluster is another one: it has one member, and never admits those of the old one")
+    @Test("a restored cluster has a new identity and one member, and never admits the old members")
     func control() throws {
         let (old, cluster) = try Self.restored()
         let new = cluster.control
@@ -56,7 +56,7 @@ import Testing
         #expect(snapshot.descriptor.index == 10 && snapshot.descriptor.membership.voters == [NodeID(77)])
     }
 
-    @Test("rooms go on with new epochs, keys as they are, both in a term in which nobody has voted")
+    @Test("rooms continue with new epochs and keys unchanged, both in an unused term")
     func partitions() throws {
         let cluster = try Self.restored().new
         var random = Xoshiro256(seed: 1)

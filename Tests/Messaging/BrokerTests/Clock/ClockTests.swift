@@ -11,7 +11,7 @@ import Testing
     private static let hour: Int64 = 3_600_000
     private static let epoch: UInt64 = 1_700_000_000_000
 
-    /// Nodes that tell each other their pulses, with monotonic clocks of their own and ways that take different times
+    /// Nodes that exchange pulses. Each has its own monotonic clock, and network latency is not the same
     /// in both directions.
     private struct Pulses {
         var clocks: [ClusterClock]
@@ -19,7 +19,7 @@ import Testing
         var time: UInt64 = 100_000
         /// Milliseconds that each wall clock is ahead.
         var ahead: [Int64]
-        /// And the monotonic ones: nobody's begins at the same moment.
+        /// The offsets of the monotonic clocks, which all start at different times.
         var started: [UInt64]
         var heard: [[(sent: Instant, at: Instant)?]]
         var cut: Set<Int> = []
@@ -78,7 +78,7 @@ import Testing
         }
     }
 
-    @Test("without a majority the last time goes on, and of two clocks the one counts that did not jump")
+    @Test("without a majority the agreed time keeps running, and of two clocks the one that did not jump wins")
     func withoutMajority() {
         var pulses = Pulses(ahead: [0, 0, 0])
         pulses.run(seconds: 3)
@@ -101,7 +101,7 @@ import Testing
         #expect(alone.errors == [0])
     }
 
-    @Test("a machine that was suspended, its monotonic clock with it, has the right time a pulse later")
+    @Test("a suspended machine, whose monotonic clock stopped too, has the right time one pulse later")
     func suspended() {
         var pulses = Pulses(ahead: [0, 0, 0])
         pulses.run(seconds: 3)
@@ -111,7 +111,7 @@ import Testing
         #expect(pulses.errors.allSatisfy { $0.magnitude <= 40 }, "\(pulses.errors)")
     }
 
-    @Test("bytes of a pulse that make no sense change nothing and stop nobody")
+    @Test("a pulse with nonsensical values changes nothing and crashes nothing")
     func nonsense() {
         var clock = ClusterClock(now: .zero)
         let now = Instant.zero + .seconds(10)
@@ -135,7 +135,7 @@ import Testing
         #expect(time.reading(at: start) == 0)
         time.note(Self.epoch, at: start)
         var last = Self.epoch
-        // Entries so close that each alone would move it by nothing.
+        // The entries are so close together that each step alone would round down to zero.
         for step in UInt64(1)...10_000 {
             let now = start + .milliseconds(step)
             let reading = time.reading(at: now)
@@ -148,7 +148,7 @@ import Testing
 
     // MARK: Clusters
 
-    /// Has node `number` own the keys.
+    /// Makes node `number` the owner of the keys.
     private func make(_ number: Int, ownKeysOf cluster: MiniCluster) throws {
         _ = cluster.request(1, .move(PartitionID(2), NodeID(UInt64(number))))
         for _ in 0..<40 where cluster.keyOwner() != number { cluster.run(milliseconds: 500) }
@@ -181,7 +181,7 @@ import Testing
         #expect(ask(cluster, "EXISTS lock") == ":0")
         #expect(ask(cluster, "EXISTS session") == ":1")
         let told = cluster.events.filter { if case .clockWrong = $0.1 { true } else { false } }
-        #expect(told.map(\.0) == [NodeID(2)], "the node says it of itself, once")
+        #expect(told.map(\.0) == [NodeID(2)], "only the skewed node reports it, once")
         cluster.ahead = [:]
         cluster.run(milliseconds: 3000)
         #expect(cluster.events.contains { if case .clockRight = $0.1 { $0.0 == NodeID(2) } else { false } })
@@ -205,7 +205,7 @@ import Testing
         #expect((980...1000).contains(left), "\(left)")
     }
 
-    @Test("a log that an older owner left an hour ahead goes on: a lock lives no longer than four thirds of its time")
+    @Test("in a log that is an hour ahead, a lock lives no longer than four thirds of its time to live")
     func logAhead() throws {
         let cluster = try MiniCluster(partitions: 2) { $0.keyPartitions = 1 }
         cluster.ahead[NodeID(2)] = Self.hour

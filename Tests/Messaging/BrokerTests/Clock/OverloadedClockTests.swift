@@ -25,7 +25,7 @@ struct OverloadedClockTests {
         clock.settle(wall: Self.epoch + heard, at: now, members: members)
     }
 
-    @Test("a pulse that is heard with an outdated reading of the clock does not move the cluster's time")
+    @Test("a pulse received with a stale clock reading does not move the cluster's time")
     mutating func outdatedReading() {
         exchange(sent: 1000, answered: 1500, heard: 1500)
         exchange(sent: 2000, answered: 5000, heard: 2100)

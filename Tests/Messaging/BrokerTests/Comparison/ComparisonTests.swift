@@ -48,7 +48,7 @@ import Testing
         return !kept[0].isEmpty && kept[0] == kept[1] && kept[1] == kept[2]
     }
 
-    @Test("equal replicas are not accused, whether their partition is idle or busy")
+    @Test("equal replicas are not reported, whether their partition is idle or busy")
     func equal() throws {
         let (cluster, client) = try start()
         // Here, everything is applied at once. Elsewhere, a busy group has gone on when the request arrives.
@@ -63,7 +63,7 @@ import Testing
         }
         func marks() -> Int { cluster.log(1, room).count { $0.kind == .noop && !$0.data.isEmpty } }
         let before = marks()
-        #expect(before > 3, "a busy partition is compared at marks in its log")
+        #expect(before > 3, "a busy partition is compared at barrier entries")
         cluster.change = { _, _ in }
         cluster.run(milliseconds: 20_000)
         #expect(marks() <= before + 1, "an idle one is compared without any")
@@ -71,7 +71,7 @@ import Testing
         #expect((1...3).allSatisfy { cluster.broker($0).status().openDifferences.isEmpty })
     }
 
-    @Test("a byte that differs in a follower's log is found and cured")
+    @Test("a corrupt byte in a follower's log is found and repaired")
     func follower() throws {
         let (cluster, _) = try start()
         let owner = try #require(leader(cluster, room))
@@ -84,12 +84,12 @@ import Testing
         let found = cluster.broker(owner).status().differences
         #expect(found.map(\.group) == [room] && found.map(\.node) == [NodeID(UInt64(victim))])
         #expect([cluster.broker(owner).status()].missingCopies == 0)
-        // A verdict that comes late is about what is no longer there.
+        // A late verdict concerns a replica that has already been replaced.
         cluster.broker(victim).onPeerMessage(from: NodeID(UInt64(owner)), .outvoted(room, at: 1))
         #expect(cluster.broker(victim).raftNode(room)?.isFaulty == false)
     }
 
-    @Test("an owner whose log differs gives the partition to another node before it is cured")
+    @Test("an owner whose log differs hands the partition over before it is repaired")
     func ownerDiffers() throws {
         let (cluster, client) = try start()
         let owner = try #require(leader(cluster, room))
@@ -104,7 +104,7 @@ import Testing
         #expect(texts == Array(1...20))
     }
 
-    @Test("a state that differs is found and cured")
+    @Test("a diverged state is found and repaired")
     func state() throws {
         let (cluster, client) = try start()
         let owner = try #require(leader(cluster, keys))
@@ -134,7 +134,7 @@ import Testing
         #expect(states().count == 1)
     }
 
-    @Test("of two copies that differ none is called wrong, but the difference is reported, once")
+    @Test("if two replicas differ, neither is blamed, but the difference is reported once")
     func twoCopies() throws {
         let (cluster, _) = try start(nodes: 2)
         cluster.changeByte(2, room)
@@ -202,7 +202,7 @@ import Testing
         ReplicaComparison.Verdict(outvoted: numbers.map { NodeID(UInt64($0)) })
     }
 
-    @Test("logs that have lost different beginnings are compared by the blocks that they have")
+    @Test("logs compacted to different indexes are compared by the blocks that they share")
     func beginnings() {
         let whole = digest(from: 500, of: 1, upTo: 5000)
         let short = digest(from: 500, of: 1500, upTo: 5000)

@@ -5,7 +5,7 @@ import Primitives
 import Raft
 import Testing
 
-/// Every node knows whether the cluster has all of its copies, and whether it should get clients itself.
+/// Every node knows whether the cluster is fully replicated, and whether it is ready for clients itself.
 @Suite(.ownThread(nice: 5)) struct CopyTests {
     private func missing(_ cluster: MiniCluster, _ numbers: [Int]) -> [Int?] {
         numbers.map { [cluster.broker($0).status()].missingCopies }
@@ -22,7 +22,7 @@ import Testing
         }
     }
 
-    @Test("while the successor of a lost disk is filled, every node says how many copies are to go")
+    @Test("while a replacement node is being filled, every node reports how many replicas are missing")
     func replacedDisk() throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 16)
         cluster.tell([1: 3, 2: 3, 3: 3, 4: 3])
@@ -60,7 +60,7 @@ import Testing
         #expect(missing(cluster, [1, 2, 3]) == [0, 0, 0])
     }
 
-    @Test("below feature level 3 nobody counts, because former programs would not understand")
+    @Test("replicas are not counted below feature level 3, because older versions lack the message")
     func formerLevel() throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 2)
         cluster.tell([1: 3, 2: 3, 3: 2])
@@ -89,7 +89,7 @@ import Testing
         #expect(cluster.broker(1).status().readiness == .cutOff(reached: 2, members: 5))
     }
 
-    @Test("a node that has just started waits for the owners, but not for ever")
+    @Test("a node that has just started waits for the owners, but not forever")
     func starting() throws {
         let cluster = try MiniCluster(nodes: 5, partitions: 32)
         cluster.run(milliseconds: 3000)

@@ -21,7 +21,7 @@ struct ReplayTests {
         return (scene, node, scene.followers[1 - follower])
     }
 
-    @Test("a node that replays is not ready, and its copy counts as missing")
+    @Test("a replaying node is not ready, and its replica counts as missing")
     func notReady() throws {
         let (scene, node, other) = try start(follower: 0)
         #expect(scene.cluster.broker(node).status().readiness == .replaying(partitions: 1))

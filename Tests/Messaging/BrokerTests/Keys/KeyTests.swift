@@ -41,13 +41,13 @@ struct KeyTests {
         let others = try #require(cluster.broker(owner).keyProgress(0)).others
         #expect(others.count == 2 && others.allSatisfy { $0.index > 0 && $0.silence < .seconds(2) })
         #expect(cluster.broker(owner % 3 + 1).keyProgress(0)?.others.isEmpty == true, "only the leader knows")
-        // The log does not say it again and again.
+        // The level is written to the log only once.
         let index = try #require(cluster.broker(owner).keyProgress(0)).index
         cluster.run(milliseconds: 500)
         #expect(try #require(cluster.broker(owner).keyProgress(0)).index < index + 5)
     }
 
-    @Test("a command that its client's node knows to be agreed on waits for an owner that does not know it yet")
+    @Test("a command waits for an owner that has not yet learned of the feature level that it needs")
     func earlyCommands() throws {
         let (cluster, clients) = try KeyTests.start()
         let leader = try #require(cluster.controlLeader)
@@ -95,7 +95,7 @@ struct KeyTests {
         #expect(states[0] != nil && states[0] == states[1] && states[1] == states[2])
     }
 
-    @Test("a node that has the keys alone answers reads at once, and no other does")
+    @Test("only the sole replica of the keys answers reads synchronously")
     func readsAtOnce() throws {
         let batch = KeyTests.batch
         let single = try MiniCluster(nodes: 1, partitions: 4) { $0.keyPartitions = 1 }
@@ -114,7 +114,7 @@ struct KeyTests {
         for number in 1...3 { #expect(cluster.broker(number).read(keyPartition: 0, batch: batch("GET key")) == nil) }
     }
 
-    @Test("a node that has the keys alone writes a command within the call if nothing else is under way")
+    @Test("the sole replica of the keys writes synchronously if nothing else is in flight")
     func writesAtOnce() throws {
         let single = try MiniCluster(nodes: 1, partitions: 4) { $0.keyPartitions = 1 }
         let broker = single.broker(1)
@@ -128,7 +128,7 @@ struct KeyTests {
             expected += 1
             return ":\(expected)\r\n"
         }
-        // In turn with commands that take the usual way.
+        // Alternate with commands that take the regular path.
         for _ in 0..<3 {
             for _ in 0..<2 {
                 let outcome = broker.write(keyPartition: 0, batch: KeyTests.batch("INCR key"))
@@ -140,13 +140,13 @@ struct KeyTests {
             MiniClient.deliver(single, [client])
             #expect(client.reply(command) == next())
         }
-        // What the log does not take has no effect.
+        // A write that the log rejects has no effect.
         log.isBroken = true
         #expect(broker.write(keyPartition: 0, batch: KeyTests.batch("INCR key")) == nil)
         log.isBroken = false
         #expect(broker.write(keyPartition: 0, batch: KeyTests.batch("INCR key")) == .replied(Array(next().utf8)))
         #expect(broker.counters.streamsRestarted == restarts)
-        // The next life of the node reads the same from its disk.
+        // After a restart, the node reads the same state from disk.
         let disk = single.disk(1)
         single.kill(1)
         try single.revive(1, disk)
@@ -157,7 +157,7 @@ struct KeyTests {
         )
     }
 
-    @Test("a node whose keys have other copies does not write within the call")
+    @Test("a node does not write synchronously if the keys have other replicas")
     func asksOthersBeforeWriting() throws {
         let (cluster, _) = try KeyTests.start()
         let owner = try #require(cluster.keyOwner())
@@ -171,7 +171,7 @@ struct KeyTests {
         return batch.encoded()
     }
 
-    @Test("what no frame has room for is refused, and nothing waits behind it")
+    @Test("data that exceeds a frame is refused, and does not block later commands")
     func tooLong() throws {
         let (cluster, clients) = try KeyTests.start()
         let owner = try #require(cluster.keyOwner())
@@ -198,11 +198,11 @@ struct KeyTests {
         let written = other.execute("GETDEL key")
         cluster.run(milliseconds: 10)
         MiniClient.deliver(cluster, clients)
-        #expect(other.reply(written) == "unknown", "it is done, and nobody can say what it was")
+        #expect(other.reply(written) == "unknown", "the write took effect, but its reply is lost")
         #expect(replies("EXISTS key", isReadOnly: true) == [":0\r\n", ":0\r\n"])
     }
 
-    @Test("replies that no frame has room for come in parts, to reads and to writes", arguments: [UInt16(2), 3])
+    @Test("replies to reads and writes that exceed a frame arrive in parts", arguments: [UInt16(2), 3])
     func inParts(level: UInt16) throws {
         let (cluster, clients) = try KeyTests.start()
         cluster.tell([1: level, 2: level, 3: level])
@@ -215,7 +215,7 @@ struct KeyTests {
             MiniClient.deliver(cluster, clients)
             return other.reply(asked).utf8.count
         }
-        // A program of level 2 would take a fourth ticket for the request to forget the replies.
+        // A version at feature level 2 would mistake a fourth ticket for a request to discard the replies.
         var mostTickets = 0
         cluster.isLost = { _, _, message in
             if case .keyRead(let read) = message, read.batch.first == KeyBatch.Kind.part.rawValue {
@@ -266,7 +266,7 @@ struct KeyTests {
         #expect(isEqual)
     }
 
-    @Test("the categories of the settings rule the keys as soon as all members know them")
+    @Test("the configured key categories take effect as soon as all members support them")
     func categories() throws {
         let (cluster, clients) = try ChannelTests.start {
             $0.keyPartitions = 1
@@ -312,7 +312,7 @@ struct KeyTests {
         #expect(client.reply(command) == ":0\r\n")
     }
 
-    @Test("FAILOVER is asked for once: without an answer the client hears so, and nobody moves the keys again")
+    @Test("FAILOVER is never retried: if the reply is lost, the client gets an error and the keys do not move again")
     func handOverOnce() throws {
         let (cluster, clients) = try KeyTests.start()
         let owner = try #require(cluster.keyOwner())
@@ -320,12 +320,12 @@ struct KeyTests {
         cluster.hold(owner)
         let command = client.handOver()
         let read = client.execute("GET key", isReadOnly: true)
-        // The owner hears nothing, and another one follows it.
+        // The owner receives nothing, and another node succeeds it.
         cluster.run(milliseconds: 2500)
         MiniClient.deliver(cluster, clients)
         #expect(cluster.keyOwner() != owner)
         #expect(client.reply(command) == "timeout")
-        #expect(client.reply(read) == "$-1\r\n", "reads are asked again, of the next owner")
+        #expect(client.reply(read) == "$-1\r\n", "reads are retried at the next owner")
     }
 
     @Test("the owner of the keys dies in the middle of increments: none is lost, none is done twice")
@@ -337,7 +337,7 @@ struct KeyTests {
         for round in 0..<20 {
             for client in left { commands.append((client, client.execute("INCR counter"))) }
             if round == 10 { cluster.kill(owner) }
-            // Fewer turns than an answer takes: some are under way whenever the owner dies.
+            // Fewer turns than an answer takes: some are in flight whenever the owner dies.
             cluster.settle(times: 1)
         }
         cluster.run(milliseconds: 4000)
@@ -346,7 +346,7 @@ struct KeyTests {
         #expect(Set(replies) == Set((1...40).map { ":\($0)\r\n" }), "each number once")
     }
 
-    @Test("units of one connection that are under way together keep their order when the owner dies")
+    @Test("a connection's batches in flight keep their order when the owner dies")
     func order() throws {
         let (cluster, clients) = try KeyTests.start()
         let owner = try #require(cluster.keyOwner())
@@ -367,7 +367,7 @@ struct KeyTests {
         #expect(items.map { Int($0) } == Array(pushes.indices))
     }
 
-    @Test("a wait outlives the owner, is served once, and ends with its time or its connection")
+    @Test("a blocked command survives a failover, is served once, and ends on timeout or disconnect")
     func waits() throws {
         let (cluster, clients) = try KeyTests.start()
         let owner = try #require(cluster.keyOwner())
@@ -437,7 +437,7 @@ struct KeyTests {
         #expect(cluster.broker(1).status().keys.maxMemory == 5 << 20)
     }
 
-    @Test("a policy of the file that old nodes do not know counts from the level on that has it")
+    @Test("an eviction policy that old nodes lack takes effect with the feature level that introduces it")
     func newPolicy() throws {
         let (cluster, _) = try ChannelTests.start {
             $0.keyPartitions = 1
@@ -502,7 +502,7 @@ struct KeyTests {
         #expect(Set(sent).count == 3)
     }
 
-    @Test("what an owner answered early is lost with it, nothing else: states agree, clients go on")
+    @Test("only writes acknowledged early are lost with the owner: replicas agree and clients continue")
     func lostEarly() throws {
         let (cluster, clients) = try ChannelTests.start {
             $0.keyPartitions = 1
@@ -533,10 +533,10 @@ struct KeyTests {
         #expect(run(other, "GET key", isReadOnly: true) == "$5\r\nagain\r\n")
         #expect(run(other, "SET key after") == "+OK\r\n")
         let now = try #require(version(owner % 3 + 1))
-        #expect(now > versionBefore + 1 << 32, "no version of a lost change comes again")
+        #expect(now > versionBefore + 1 << 32, "the version of a lost change is never reused")
         cluster.heal()
         cluster.run(milliseconds: 3000)
-        // Its relay goes on behind what was answered and is lost.
+        // Its relay continues after the commands that were acknowledged and then lost.
         for number in 0..<3 { #expect(run(client, "RPUSH list \(number)") == ":\(number + 1)\r\n") }
         #expect(run(client, "GET key", isReadOnly: true) == "$5\r\nafter\r\n")
         cluster.run(milliseconds: 500)
@@ -544,7 +544,7 @@ struct KeyTests {
         #expect(states[0] != nil && states[0] == states[1] && states[1] == states[2])
     }
 
-    @Test("the waits of a node that is gone for good take nothing")
+    @Test("the blocked commands of a node that is gone for good pop nothing")
     func deadNode() throws {
         let (cluster, clients) = try KeyTests.start()
         let owner = try #require(cluster.keyOwner())

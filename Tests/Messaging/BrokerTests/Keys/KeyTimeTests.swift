@@ -54,7 +54,7 @@ struct KeyTimeTests {
         #expect(SlowCommandTests.areEqual(scene))
     }
 
-    @Test("a write does not wait for a slow command that has arrived behind it", arguments: [true, false])
+    @Test("a write does not wait for a slow command that arrived after it", arguments: [true, false])
     func beforeSlowCommand(isReadOnly: Bool) throws {
         let scene = try SlowCommandTests.start()
         _ = scene.ask("GET key", isReadOnly: true)

@@ -82,7 +82,7 @@ final class KeyScene {
 
 @Suite(.ownThread(nice: 5))
 struct LeaseTests {
-    @Test("after one round of questions, the owner answers reads of all nodes without asking")
+    @Test("after one quorum round, the owner answers reads from all nodes under its lease")
     func leased() throws {
         let scene = try KeyScene()
         #expect(scene.ask("SET key 1") == "+OK\r\n" && !scene.readsAtOnce)
@@ -109,7 +109,7 @@ struct LeaseTests {
         #expect(scene.takeMessages().allSatisfy { if case .heartbeat(_, 1...) = $0.body { false } else { true } })
     }
 
-    @Test("there is no lease while a member may run a program that gives no promise")
+    @Test("there is no lease while a member may run a version without lease promises")
     func olderMembers() throws {
         let scene = try KeyScene(level: 2)
         #expect(scene.ask("GET key", isReadOnly: true) == "$-1\r\n" && !scene.readsAtOnce)

@@ -25,7 +25,7 @@ struct SlowCommandTests {
         return Set((1...3).map { scene.cluster.broker($0).keyPartition(scene.group.partition!)?.digest }).count == 1
     }
 
-    @Test("rooms and heartbeats go on during a slow command, and its partition waits", arguments: [true, false])
+    @Test("rooms and heartbeats continue during a slow command, and its partition waits", arguments: [true, false])
     func neighbours(answersEarly: Bool) throws {
         let scene = try SlowCommandTests.start(ack: answersEarly ? .owner : .quorum)
         let term = scene.cluster.broker(scene.owner).raftNode(scene.group)?.term
@@ -74,7 +74,7 @@ struct SlowCommandTests {
         #expect(scene.cluster.endSlowCommands() == 1 && scene.cluster.endSlowCommands() == 0 && read() == "*0\r\n")
     }
 
-    @Test("slow reads that their clients have given up do not run any more", arguments: [true, false])
+    @Test("slow reads that their clients have abandoned are not run", arguments: [true, false])
     func overdueReads(isAtOwner: Bool) throws {
         let scene = try SlowCommandTests.start()
         let node = isAtOwner ? scene.owner : scene.followers[0]
@@ -84,7 +84,7 @@ struct SlowCommandTests {
         #expect(scene.cluster.endSlowCommands() == 1 && scene.cluster.endSlowCommands() == 0)
     }
 
-    @Test("a node leaves room for the snapshot of keys that take much less in memory")
+    @Test("a node reserves space for a snapshot that is much larger than the keys in memory")
     func roomForSnapshot() throws {
         let scene = try KeyScene()
         let members = (0..<500).map(String.init).joined(separator: " ")
@@ -109,7 +109,7 @@ struct SlowCommandTests {
         #expect(SlowCommandTests.areEqual(scene) && command() == (isReadOnly ? "*0\r\n" : ":10\r\n"))
     }
 
-    @Test("another thread frees a large value, however it goes", arguments: ["DEL big", "SET big 1", "PEXPIRE big 1"])
+    @Test("a removed large value is freed by another thread", arguments: ["DEL big", "SET big 1", "PEXPIRE big 1"])
     func garbage(line: String) throws {
         let scene = try KeyScene()
         let element = String(repeating: "x", count: 20_000)

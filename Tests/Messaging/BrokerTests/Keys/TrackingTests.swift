@@ -59,7 +59,7 @@ struct TrackingTests {
         #expect(clients.map(TrackingTests.take) == [["k", "k"], ["k", "k"], []], "it has expired, too")
     }
 
-    @Test("Who has made the changes of an entry is known at its own node, before it has the answer")
+    @Test("The writer's own node learns who made a change before the reply arrives")
     func author() throws {
         let (cluster, clients) = try TrackingTests.start()
         for (index, writer) in clients.enumerated() {
@@ -73,7 +73,7 @@ struct TrackingTests {
                 #expect(client.changes.first?.by?.command == (other == index ? command : nil))
             }
         }
-        // Nobody can say which of two units of an entry has changed which key.
+        // If an entry has two batches, it is unknown which of them changed which key.
         for client in clients { client.changes = [] }
         clients[0].execute("SET k 1")
         clients[0].execute("SET l 1")
@@ -143,7 +143,7 @@ struct TrackingTests {
         #expect(changes == .everything && changes.keys.isEmpty)
     }
 
-    @Test("The author of an entry is known if the entry has one unit, and nothing behind it that changes keys")
+    @Test("The author of an entry is known if it has one batch, and nothing after it that changes keys")
     func onlyBatch() {
         enum Part {
             case batch(UInt64)

@@ -46,7 +46,7 @@ import Testing
         MiniClient.deliver(cluster, clients)
     }
 
-    @Test("a relay keeps what its link has no room for, and sends it in order", arguments: ["a", "be:a"])
+    @Test("a relay holds messages while its link is full, and sends them in order", arguments: ["a", "be:a"])
     func relayWaits(room: String) {
         let (publisher, reader) = (MiniClient(cluster, on: other), MiniClient(cluster, on: owner))
         reader.subscribe(room)
@@ -115,7 +115,7 @@ import Testing
         #expect(!broker.hub.isBackedUp && broker.status().readiness == .ready)
     }
 
-    @Test("stored publishes go on while messages for subscribers fill all links")
+    @Test("stored publishes continue while messages for subscribers fill all links")
     func floodedLinks() {
         let flood = cluster.broker(1).settings.link.publications
         for from in 1...3 { for to in 1...3 where to != from { fillLink(from: from, to: to).value = flood } }

@@ -5,7 +5,7 @@ import Primitives
 import Rooms
 import Testing
 
-/// What nobody needs leaves the log, and what only waits is not written again and again.
+/// Obsolete data leaves the log, and data that is merely waiting is not rewritten repeatedly.
 @Suite(.ownThread(nice: 5)) struct WasteTests {
     private let year: UInt64 = 365 * 24 * 3600 * 1000
 
@@ -77,7 +77,7 @@ import Testing
         #expect(saves(publishes: 100, bytes: 50_000) > 0)
     }
 
-    @Test("messages for which a full partition has no room wait without writes, are reported, and follow in order")
+    @Test("scheduled messages blocked by the room limit wait without writes, are reported, and follow in order")
     func fullPartition() throws {
         let scene = try WorkScene(partitions: 1) {
             $0.hub.namespaces = NamespaceTable([], limits: RoomLimits(roomsPerPartition: 2))
@@ -99,7 +99,7 @@ import Testing
         scene.cluster.run(milliseconds: 200)
         #expect(try scene.texts(in: "new0") == all && scene.broker.status().blockedMessages == 49)
 
-        // A publish takes the last place before the owner's next tick.
+        // A publish takes the last free slot before the owner's next tick.
         scene.client.perform(.clear(RoomName("other")))
         scene.cluster.settle()
         scene.client.publish("new1", "direct")

@@ -101,7 +101,7 @@ import Testing
         #expect(Set((1...3).map { scene.states(at: $0).map(\.digest) }).count == 1)
     }
 
-    @Test("partitions take turns to sweep their logs and to end their rooms")
+    @Test("partitions take turns sweeping their logs and deleting their rooms")
     func cleanup() throws {
         let scene = try WorkScene {
             ($0.housekeeping, $0.cleanup) = (.milliseconds(500), .seconds(1))

@@ -162,7 +162,7 @@ import Testing
 
     // MARK: Classes
 
-    @Test("when a room becomes stored, its subscribers are told to come again, and miss nothing that was acknowledged")
+    @Test("when a room becomes stored, its subscribers must resubscribe, and miss nothing that was acknowledged")
     func becomesStored() throws {
         let cluster = try start { $0.hub.namespaces = AgreementTests.old }
         let clients = (1...3).map { MiniClient(cluster, on: $0) }
@@ -238,9 +238,9 @@ import Testing
         #expect(client.received["a"]?.map(\.text) == ["1", "2", "3", "4"])
     }
 
-    // MARK: Copies and weights
+    // MARK: Replication factor and weights
 
-    @Test("the number of copies follows the file of most nodes, up and down, and no message is lost")
+    @Test("the replication factor follows the majority's files, up and down, and no message is lost")
     func copies() throws {
         let cluster = try start(partitions: 8) { $0.replicationFactor = 1 }
         let client = MiniClient(cluster, on: 1)
@@ -250,7 +250,7 @@ import Testing
         #expect(counts() == [1])
         for copies in [3, 2] {
             try restart(cluster, 2) { $0.replicationFactor = copies }
-            #expect(counts() != [copies], "one node's word")
+            #expect(counts() != [copies], "one node's file is not enough")
             try restart(cluster, 3) { $0.replicationFactor = copies }
             cluster.run(milliseconds: 60_000)
             #expect(counts() == [copies] && cluster.isPlaced(on: [1, 2, 3]))

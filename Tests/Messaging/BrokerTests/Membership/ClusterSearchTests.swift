@@ -52,7 +52,7 @@ import Testing
         #expect(search.step(at: later) == .wait(["n4"]))
     }
 
-    @Test("a node with an empty directory ends when the others have a cluster, and is told to join")
+    @Test("a node with an empty directory exits if the others have a cluster, and is told to join")
     func lateFounder() {
         var search = search(.founding)
         search.refused("n1 does not belong to this cluster (yet): start it with --join", at: start)
@@ -63,7 +63,7 @@ import Testing
         let question = Introduction(standing: .member, isAsking: true, cluster: cluster)
         #expect(asked.refusal(of: "n2", question) != nil)
         guard case .refuse(let reason) = asked.step(at: start) else {
-            Issue.record("it goes on")
+            Issue.record("the node was not refused")
             return
         }
         #expect(reason.contains("--join"))
@@ -81,7 +81,7 @@ import Testing
         #expect(member.step(at: start) == .enter)
     }
 
-    @Test("who has founded the cluster together with a node does not stop it")
+    @Test("a node is not refused by its fellow founders")
     func founderAhead() {
         var search = search(.founding)
         let ahead = Introduction(standing: .member, cluster: cluster)
@@ -91,7 +91,7 @@ import Testing
         #expect(search.step(at: start) == .found(["n1": NodeID(1), "n2": NodeID(2), "n3": NodeID(3)]))
     }
 
-    @Test("a member goes on at once; one that was alone first asks the others of the file, for a second")
+    @Test("a member starts immediately, but one that was alone first asks the other listed nodes for a second")
     func members() {
         let others = [NodeID(2): "n2", NodeID(3): "n3"]
         let member = search(.member(others: others, isCopy: false, isAlone: false), cluster: cluster)
@@ -109,7 +109,7 @@ import Testing
         #expect(alone.step(at: start) == .refuse(reason ?? ""))
     }
 
-    @Test("a copy of a directory waits until every member has accepted it, and ends while its original runs")
+    @Test("a cloned directory waits until every member has accepted it, and is refused while its original runs")
     func copies() {
         let others = [NodeID(2): "n2", NodeID(3): "n3"]
         var copy = search(.member(others: others, isCopy: true, isAlone: false), cluster: cluster)
@@ -127,7 +127,7 @@ import Testing
         #expect(copy.step(at: start + .seconds(5)) == .refuse(running))
     }
 
-    @Test("after a start of its machine a member waits a moment for the others, and for ever if one knows of a loss")
+    @Test("after a reboot a member waits briefly for the others, and indefinitely if one reports lost data")
     func witnesses() {
         var search = ClusterSearch(
             .member(others: [NodeID(2): "n2", NodeID(3): "n3"], isCopy: false, isAlone: false),
@@ -147,7 +147,7 @@ import Testing
         #expect(search.step(at: later) == .wait(["n2", "n3"]))
     }
 
-    @Test("what a node says about itself fits into 64 bits, and older programs say nothing")
+    @Test("an introduction fits into 64 bits, and older versions send none")
     func introductions() {
         for standing in [Introduction.Standing.founding, .joining, .member, .copy] {
             for isAsking in [true, false] {

@@ -21,7 +21,7 @@ import Testing
         #expect(broker.hub.tracksAuthorsAndAttempts == (level == 4))
     }
 
-    @Test("a feature level only goes up; a snapshot of before levels is of level 1")
+    @Test("the feature level only rises, and a snapshot that predates levels has level 1")
     func state() throws {
         let nodes = [ClusterNode(id: NodeID(1), name: "n1")]
         let table = PlacementTable(epoch: 1, replicas: [[NodeID(1)]])
@@ -43,20 +43,20 @@ import Testing
         #expect(try ControlState(snapshot: state.encodeSnapshot()) == state)
     }
 
-    @Test("the level is raised, one by one, when every member has told that it can follow, reachable or not")
+    @Test("the level rises step by step once every member, reachable or not, has reported support")
     func raising() throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 2) { $0.featureLevel = 3 }
         cluster.run(milliseconds: 2000)
-        #expect(levels(cluster, [1, 2, 3]) == [1, 1, 1], "nobody has told anything")
+        #expect(levels(cluster, [1, 2, 3]) == [1, 1, 1], "no node has reported its level")
         cluster.tell([1: 3, 2: 3])
         cluster.run(milliseconds: 2000)
-        #expect(levels(cluster, [1, 2, 3]) == [1, 1, 1], "n3 has not told")
+        #expect(levels(cluster, [1, 2, 3]) == [1, 1, 1], "n3 has not reported its level")
         cluster.tell([1: 3, 2: 3, 3: 1])
         cluster.run(milliseconds: 2000)
         #expect(levels(cluster, [1, 2, 3]) == [1, 1, 1], "n3 cannot follow")
         cluster.tell([1: 3, 2: 1, 3: 2])
         cluster.run(milliseconds: 500)
-        // n3 goes, and what it told last stands. Whoever leads then knows it.
+        // n3 goes down, and its last report remains valid. Any later leader knows it.
         cluster.kill(3)
         cluster.run(milliseconds: 3000)
         #expect(levels(cluster, [1, 2]) == [1, 1], "n2 cannot follow")
@@ -65,7 +65,7 @@ import Testing
         #expect(levels(cluster, [1, 2]) == [2, 2], "n3 can follow to 2, not to 3")
     }
 
-    @Test("an operator who holds the level back can go back to the older program")
+    @Test("an operator who holds the level back can roll back to the older version")
     func held() throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 2) {
             $0.featureLevel = 3
@@ -77,7 +77,7 @@ import Testing
         #expect(levels(cluster, [1, 2, 3]) == [2, 2, 2])
     }
 
-    @Test("who asks to join and cannot read the cluster's formats is refused, with both levels")
+    @Test("a joining node that cannot read the cluster's formats is refused, and both levels are reported")
     func joining() throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 2) { $0.featureLevel = 2 }
         cluster.run(milliseconds: 2000)
@@ -98,7 +98,7 @@ import Testing
         #expect(cluster.broker(4).control.featureLevel == 2, "a joiner takes it with the state")
     }
 
-    @Test("a program that cannot follow the level on its disk stops with both levels")
+    @Test("a version that does not support the level on its disk stops, and reports both levels")
     func olderProgram() throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 2) { $0.featureLevel = 2 }
         cluster.run(milliseconds: 2000)

@@ -9,9 +9,9 @@ import Raft
 import Rooms
 import Testing
 
-/// Nodes that come and go while messages flow; on a perfect network, so that only the rules are watched.
+/// Nodes join and leave while messages flow. The network is perfect, so only the membership rules are tested.
 @Suite(.ownThread(nice: 5)) struct MembershipTests {
-    /// Publishes to some rooms all the time, and knows what must come of it.
+    /// Publishes to some rooms continuously, and tracks the expected results.
     private final class Load {
         let cluster: MiniCluster
         let publisher: MiniClient
@@ -92,7 +92,7 @@ import Testing
         load.check()
     }
 
-    @Test("what is left of a replica that was removed is not called damaged, and is filled where it is needed")
+    @Test("the remains of a removed replica are not reported as damaged, and are filled if needed again")
     func remains() throws {
         var left = RestoredReplica(hardState: HardState(term: 3, vote: NodeID(1), commit: 0), isFaulty: true)
         let damaged = left
@@ -152,7 +152,7 @@ import Testing
         load.check()
     }
 
-    @Test("a node that leaves hands everything over, and is let go when nobody counts on it")
+    @Test("a leaving node hands everything over, and is removed once no group depends on it")
     func leaving() throws {
         let cluster = try MiniCluster(nodes: 4, partitions: 16)
         cluster.run(milliseconds: 1500)
@@ -238,7 +238,7 @@ import Testing
         #expect(cluster.isPlaced(on: [1, 2, 3, 4]))
     }
 
-    @Test("a node that has joined leaves in the same life")
+    @Test("a node that has joined can leave without a restart")
     func joinedAndLeaving() throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 16)
         cluster.run(milliseconds: 1500)
@@ -283,7 +283,7 @@ import Testing
         load.check()
     }
 
-    @Test("whom only the control leader does not reach is neither forgotten nor loses its name")
+    @Test("a node that only the control leader cannot reach is not forgotten and keeps its name")
     func oneLink() throws {
         let cluster = try MiniCluster(nodes: 4, partitions: 8)
         cluster.run(milliseconds: 1500)
@@ -318,7 +318,7 @@ import Testing
         }
     }
 
-    @Test("a joiner that dies before it knows who votes still does not know it in its next life")
+    @Test("a joining node that dies before it learns the voters does not assume any after its restart")
     func joinerDies() throws {
         var settings = BrokerSettings(
             node: NodeID(4),
@@ -335,7 +335,7 @@ import Testing
         #expect(broker.raftNode(.control)?.status().isFaulty == true)
     }
 
-    @Test("a name whose disk was wiped comes back as a new learner; one that is up keeps its name")
+    @Test("a node with a wiped disk returns as a new learner; a live node keeps its name")
     func wiped() throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 8)
         cluster.run(milliseconds: 1500)
@@ -357,7 +357,7 @@ import Testing
         load.check()
     }
 
-    @Test("a damaged voter that the table names no more is filled while its group still counts on it")
+    @Test("a damaged voter that is no longer in the placement table is filled while its group depends on it")
     func damagedAndMoved() throws {
         let cluster = try MiniCluster(nodes: 4, partitions: 1)
         cluster.run(milliseconds: 1500)
@@ -368,7 +368,7 @@ import Testing
         let other = try #require((1...4).first { $0 != owner && $0 != absent })
         let load = Load(cluster, from: other, to: other)
         load.run(milliseconds: 200)
-        // The partition is to move to a node that nothing reaches: the voters stay who they were.
+        // The partition is assigned to an unreachable node, so its voters cannot change.
         cluster.blackhole(absent)
         #expect(cluster.request(other, .move(PartitionID(0), NodeID(UInt64(absent)))) == .accepted)
         load.run(milliseconds: 1000)
@@ -391,7 +391,7 @@ import Testing
         load.check()
     }
 
-    @Test("a copy that lost its disk votes only when it holds all that it had acknowledged")
+    @Test("a replica that lost its disk votes only once it has everything that it had acknowledged")
     func filledTooEarly() throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 1) { $0.snapshotEntries = 20 }
         cluster.run(milliseconds: 1500)
@@ -404,7 +404,7 @@ import Testing
             cluster.run(milliseconds: 10)
         }
         let before = try #require(cluster.brokers[next]?.raftNode(group))
-        #expect(before.firstIndex > 1, "the log alone cannot fill a copy")
+        #expect(before.firstIndex > 1, "the log alone cannot fill a replica")
         // The last message lies on two disks, and only the owner knows that it is committed.
         let last = before.lastIndex
         cluster.isLost = { _, to, message in
@@ -435,7 +435,7 @@ import Testing
             ]
         )
         cluster.run(milliseconds: 5000)
-        // Now it goes, too. The two others must not go on without the message.
+        // Now it goes, too. The two others must not continue without the message.
         cluster.pause(Int(next.rawValue))
         cluster.run(milliseconds: 5000)
         cluster.resume(Int(next.rawValue))
@@ -449,14 +449,14 @@ import Testing
         #expect(try MessageBody(decoding: found.body).payload.elementsEqual("last".utf8))
     }
 
-    @Test("a node's weight changes its share, a few copies at a time, while messages flow", .thorough)
+    @Test("a node's weight changes its share, a few replicas at a time, while messages flow", .thorough)
     func weights() throws {
         let cluster = try MiniCluster(nodes: 4, partitions: 32) { $0.replicationFactor = 2 }
         cluster.run(milliseconds: 1500)
         let load = Load(cluster, from: 1, to: 2)
         let before = try #require(cluster.broker(1).placement)
         #expect(replicas(before, of: 3) == 16)
-        #expect(cluster.request(2, .setWeight(NodeID(3), 0)) == .refused("a weight is 1 to 100"))
+        #expect(cluster.request(2, .setWeight(NodeID(3), 0)) == .refused("the weight must be between 1 and 100"))
         #expect(cluster.request(2, .setWeight(NodeID(3), 3)) == .accepted)
         var filling = 0
         load.run(milliseconds: 120_000) {
@@ -467,7 +467,7 @@ import Testing
             return cluster.broker(1).placement != before && cluster.isPlaced(on: [1, 2, 3, 4])
         }
         let after = try #require(cluster.broker(1).placement)
-        // Half of 64 copies, but never two of one partition.
+        // Half of 64 replicas, but never two of one partition.
         #expect(replicas(after, of: 3) == 32)
         #expect(replicas(after, of: 1) <= 11)
         #expect(filling <= 1)

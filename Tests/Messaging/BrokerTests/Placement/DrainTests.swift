@@ -11,7 +11,7 @@ import Testing
 
     private static let plan = Drain.Plan(budget: .seconds(30), spread: .seconds(12))
 
-    /// A node whose clients go as soon as they are told; with the time of each directive.
+    /// A node whose clients leave as soon as they are asked to. It records the time of each directive.
     private static func run(
         _ plan: Drain.Plan,
         clients: Int,
@@ -50,7 +50,7 @@ import Testing
         #expect(drain.phase == .empty && !drain.wasCut)
         #expect(log.first?.1 == .retire)
         let moves = log.filter { if case .move = $0.1 { true } else { false } }
-        #expect(moves.first!.0 > 500, "nobody goes while something is led")
+        #expect(moves.first!.0 > 500, "no client is moved while the node leads a group")
         #expect(moves.last!.0 >= 12_000 && moves.last!.0 <= 12_600)
         #expect(peak <= 4200, "48,000 over 12 s are 4,000 a second, not \(peak)")
     }
@@ -70,14 +70,14 @@ import Testing
         #expect((15_000...15_100).contains(first.0))
     }
 
-    @Test("who is still there when the budget is over is cut, once")
+    @Test("the remaining clients are disconnected once when the budget runs out")
     func cut() throws {
         let (drain, log, _) = Self.run(Self.plan, clients: 100, stubborn: 2)
         #expect(drain.phase == .empty && drain.wasCut)
         #expect(log.filter { $0.1 == .cut }.map(\.0) == [30_000])
     }
 
-    @Test("the node's end does not wait for a long drain: from then on the usual budget is all there is")
+    @Test("a shutdown shortens a long drain to the usual budget")
     func hastened() {
         var drain = Drain()
         var directives: [Drain.Directive] = []
@@ -90,14 +90,14 @@ import Testing
         #expect(drain.wasCut)
     }
 
-    @Test("a budget of nothing cuts at once, and an empty node is empty at once")
+    @Test("a zero budget disconnects immediately, and an idle node is drained immediately")
     func nothing() throws {
         let (drain, log, _) = Self.run(Drain.Plan(budget: .zero, spread: .zero), clients: 5)
         #expect(drain.phase == .empty && log.map(\.1) == [.retire, .cut])
         #expect(Self.run(Self.plan, clients: 0).drain.phase == .empty)
     }
 
-    @Test("a drain can be called off at any moment and begun again; one under way keeps its plan")
+    @Test("a drain can be cancelled at any time and restarted; one in progress keeps its plan")
     func cancel() throws {
         var drain = Drain()
         var directives: [Drain.Directive] = []
@@ -154,7 +154,7 @@ import Testing
 
         cluster.broker(leaver).standAgain()
         cluster.run(milliseconds: 10_000)
-        #expect(cluster.broker(leaver).leadershipsToHandOver >= led / 2, "its own come back")
+        #expect(cluster.broker(leaver).leadershipsToHandOver >= led / 2, "its preferred partitions return")
     }
 
     @Test("nodes that leave at the same time do not hand over to each other")
@@ -173,7 +173,7 @@ import Testing
         #expect((0..<16).allSatisfy { cluster.owner(of: "room-\($0)") == 3 })
     }
 
-    @Test("a node that has just come is handed nothing that another one can take, and gets its own back later")
+    @Test("a node that has just started gets leaderships only as a last resort, and its preferred ones later")
     func justCome() throws {
         let cluster = try MiniCluster(partitions: 8)
         cluster.run(milliseconds: 20_000)

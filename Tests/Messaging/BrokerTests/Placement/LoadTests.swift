@@ -85,7 +85,7 @@ import Testing
 
     // MARK: Hot partitions
 
-    @Test("a partition is hot by share and rate for some time, told once, and cool as late")
+    @Test("a partition turns hot after a sustained share and rate, is reported once, and cools down as slowly")
     func hot() {
         var partitions = HotPartitions()
         let busy = [load(1, 300), load(2, 100)]
@@ -93,7 +93,7 @@ import Testing
         #expect(partitions.judge(busy, now: at(10), rule) == [.hot(busy[0], share: 0.75)])
         #expect(partitions.hot == [PartitionID(1)])
         #expect(partitions.judge(busy, now: at(30), rule).isEmpty)
-        // Above half of the bounds it stays hot; below for a moment too.
+        // It stays hot above half of the thresholds, and during a brief dip below them.
         for second in 31..<60 { #expect(partitions.judge([load(1, 60)], now: at(second), rule).isEmpty) }
         for second in 60..<69 { #expect(partitions.judge([load(1, 40)], now: at(second), rule).isEmpty) }
         #expect(partitions.judge(busy, now: at(69), rule).isEmpty)
@@ -126,7 +126,7 @@ import Testing
         PlacementTable(epoch: 1, replicas: rows.map { $0.map { NodeID($0) } })
     }
 
-    @Test("the move leaves the least for the busier of both nodes, among those that have a copy and may lead")
+    @Test("a move minimizes the load of the busier node, among nodes that have a replica and may lead")
     func move() {
         let placed = table([[1, 2, 3], [1, 2, 3], [1, 3, 2], [2, 3, 1], [3, 1, 2]])
         let one = [load(0, 500), load(1, 300), load(2, 100)]
@@ -136,19 +136,19 @@ import Testing
         let nodes = [node(1, one), node(2, [load(3, 200)]), node(3, [load(4, 50)])]
         #expect(moved(nodes, placed) == .init(partition: PartitionID(0), from: NodeID(1), to: NodeID(3)))
         #expect(moved(nodes, placed, without: [0]) == .init(partition: PartitionID(1), from: NodeID(1), to: NodeID(3)))
-        // Node 3 has no copy of the first two.
+        // Node 3 has no replica of the first two.
         let fewer = table([[1, 2], [1, 2], [1, 3], [2, 3], [3, 1]])
         #expect(moved(nodes, fewer) == .init(partition: PartitionID(1), from: NodeID(1), to: NodeID(2)))
         let draining = [nodes[0], nodes[1], node(3, isAble: false, [load(4, 50)])]
         #expect(moved(draining, placed) == .init(partition: PartitionID(1), from: NodeID(1), to: NodeID(2)))
-        // One that is not where it should be is on its way.
+        // A partition that is not at its preferred owner is already moving.
         let onTheWay = table([[3, 1, 2], [3, 1, 2], [1, 2, 3], [2, 3, 1], [3, 1, 2]])
         #expect(moved(nodes, onTheWay)?.partition == PartitionID(2))
         // A node of weight 3 may carry three times as much.
         #expect(moved([node(1, weight: 3, one), node(2, [load(3, 300)]), node(3, [load(4, 300)])], placed) == nil)
     }
 
-    @Test("one partition that outweighs everything stays where it is, and loses its company")
+    @Test("a partition that outweighs all others stays, and the other partitions of its node move away")
     func giant() {
         let placed = table([[1, 2], [1, 2], [2, 1]])
         var nodes = [node(1, [load(0, 1000), load(1, 50)]), node(2, [load(2, 50)])]
@@ -157,7 +157,7 @@ import Testing
         #expect(LoadBalance.move(nodes, table([[1, 2], [2, 1], [2, 1]])) == nil)
     }
 
-    @Test("an alert after some time, moves one by one, an end when it is even; at the border nothing flaps")
+    @Test("uneven load raises a delayed alert and single moves until it is even, without flapping")
     func judge() {
         var balance = LoadBalance()
         let placed = table([[1, 2], [1, 2], [2, 1]])
@@ -168,12 +168,12 @@ import Testing
         #expect(verdicts.count == 2 && verdicts.last == .move(expected))
         guard case .uneven(let imbalance, let most) = verdicts.first else { return #expect(Bool(false), "\(verdicts)") }
         #expect((0.66...0.67).contains(imbalance) && most == NodeID(1))
-        // Not told again, and no second move before the first can be seen.
+        // The alert is not repeated, and no second move starts before the first has had an effect.
         for second in 11..<25 { #expect(balance.judge(uneven, placed, now: at(second), rule).isEmpty) }
         let even = [node(1, [load(0, 300)]), node(2, [load(1, 200), load(2, 100)])]
         #expect(balance.judge(even, table([[1, 2], [2, 1], [2, 1]]), now: at(26), rule) == [.even(imbalance: 0)])
 
-        // To and fro over the border, never for long: no alert.
+        // Crossing the threshold repeatedly but briefly raises no alert.
         for second in 27..<200 {
             let above: UInt64 = second % 9 == 0 ? 105 : 125
             let nodes = [node(1, [load(0, above)]), node(2, [load(1, 75)])]
@@ -182,7 +182,7 @@ import Testing
         #expect(!balance.isUneven)
     }
 
-    @Test("what a node carries for another that restarts, or is away, is told of but moves nothing")
+    @Test("load carried for a node that is restarting or down is reported, but moves nothing")
     func lent() {
         let placed = table([[1, 2, 3], [2, 1, 3], [3, 1, 2]])
         let lent = node(1, [load(0, 100), load(1, 100)])

@@ -14,7 +14,7 @@ final class PresenceScene {
         let session: SessionID
         /// "+ann" and "-ann", in order.
         var events: [String] = []
-        /// Whose joins it has seen without their leaves.
+        /// The members that it has seen join and not leave.
         var greeted: Set<String> = []
         /// The first list that it got, with all later events applied.
         var picture: Set<String>?

@@ -73,7 +73,7 @@ import Testing
         #expect(ann.events == ["-bob", "-early"] && deaf.events.isEmpty)
     }
 
-    @Test("a member that enters again is no news, unless it looks different")
+    @Test("a member that enters again causes no event, unless its details have changed")
     func enteringAgain() throws {
         let scene = try PresenceScene()
         let (ann, bob, _) = try threeVisitors(scene)
@@ -163,7 +163,7 @@ import Testing
         #expect(try bob.answers.map { try $0.get().clients } == Array(repeating: 3, count: 50))
     }
 
-    @Test("who comes or goes while there is no owner is announced by the next one")
+    @Test("joins and leaves during a failover are announced by the next owner")
     func changesWithoutOwner() throws {
         let scene = try PresenceScene()
         let (ann, bob, olga) = try threeVisitors(scene)

@@ -5,7 +5,7 @@ import Primitives
 import Rooms
 import Testing
 
-/// Nodes whose disks have no room.
+/// Nodes whose disks are full.
 @Suite(.ownThread(nice: 5)) struct DiskTests {
     private static let rooms = (0..<16).map { "room-\($0)" }
 
@@ -13,7 +13,7 @@ import Testing
         commands.allSatisfy { if case .success = client.published[$0] { true } else { false } }
     }
 
-    @Test("who has no room is given no leadership until it has, and others serve its publishers", arguments: [1, 2])
+    @Test("a node with a full disk gets no leadership, and others serve its publishers", arguments: [1, 2])
     func oneDiskIsFull(level: UInt16) throws {
         let cluster = try MiniCluster(partitions: 8)
         cluster.tell([1: level, 2: level, 3: level])
@@ -32,7 +32,7 @@ import Testing
         MiniClient.deliver(cluster, [publisher])
         #expect(succeeded(publisher, commands))
         #expect(cluster.broker(short).counters.ownershipsWon == won, "nothing came back meanwhile")
-        // It comes and goes: nobody follows that.
+        // The condition flaps, and leaderships must not follow it.
         for _ in 0..<20 {
             cluster.broker(short).onDisk(.well)
             cluster.run(milliseconds: 1000)
@@ -42,10 +42,10 @@ import Testing
         #expect(cluster.broker(short).counters.ownershipsWon == won)
         cluster.broker(short).onDisk(.well)
         cluster.run(milliseconds: 20_000)
-        #expect(own.allSatisfy { cluster.owner(of: $0) == short }, "its own come back")
+        #expect(own.allSatisfy { cluster.owner(of: $0) == short }, "its preferred partitions return")
     }
 
-    @Test("where nobody has room publishers hear of the disks, at every node, and reading goes on", arguments: [1, 2])
+    @Test("when all disks are full, every node refuses publishes and still serves reads", arguments: [1, 2])
     func allDisksAreFull(level: UInt16) throws {
         let cluster = try MiniCluster(partitions: 8) { $0.keyPartitions = 1 }
         cluster.tell([1: level, 2: level, 3: level])
@@ -66,7 +66,7 @@ import Testing
             #expect(client.reply(writes[row]) == "noRoom")
             #expect((try? client.histories[reads[row]]?.get())?.publications.count == 1)
         }
-        // One has room again, and takes everything.
+        // One node has space again, and takes over everything.
         cluster.broker(2).onDisk(.well)
         cluster.run(milliseconds: 10_000)
         let taken = clients.map { client in Self.rooms.map { client.publish($0, "y") } }
@@ -76,7 +76,7 @@ import Testing
         #expect(Self.rooms.allSatisfy { cluster.owner(of: $0) == 2 })
     }
 
-    @Test("keys do not grow while a node that keeps a copy is short of memory, whichever node is asked")
+    @Test("keys do not grow while any replica's node is short of memory, whichever node is asked")
     func memoryIsShort() throws {
         let cluster = try MiniCluster(partitions: 8) { $0.keyPartitions = 1 }
         cluster.tell([1: 3, 2: 3, 3: 3])
@@ -98,7 +98,7 @@ import Testing
         #expect(replies("SET k v") == before)
     }
 
-    @Test("a disk at the bound of what is to be free does not come and go")
+    @Test("the disk's condition does not flap at the free space threshold")
     func freeSpace() {
         var space = FreeSpace(floor: 1000)
         var changes = 0

@@ -59,7 +59,7 @@ import Testing
         cluster.run(milliseconds: 5000)
         #expect(cluster.owner(of: Self.room) != nil)
         for number in 1...3 { #expect(Self.head(cluster, number)?.next == 8) }
-        // A majority of sound copies was not there, so clients have to look whether they missed anything.
+        // There was no majority of intact replicas, so clients have to check whether they missed anything.
         #expect(Self.head(cluster, 1)?.epoch != epoch)
         #expect(cluster.decisions.contains { if case (NodeID(2), .caughtUp) = $0 { true } else { false } })
         try Self.publish(1, cluster, at: 3)
@@ -79,7 +79,7 @@ import Testing
         #expect(cluster.events.allSatisfy { if case (_, .endsMayBeMissing) = $0 { false } else { true } })
     }
 
-    @Test("a cluster that was restored as a whole goes on from the most complete copy, with new epochs, and says so")
+    @Test("a fully restored cluster continues from the most complete replica with new epochs, and reports it")
     func wholeCluster() throws {
         let (cluster, images) = try Self.begin()
         let epoch = Self.head(cluster, 1)?.epoch

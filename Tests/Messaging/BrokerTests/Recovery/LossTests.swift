@@ -6,7 +6,7 @@ import Primitives
 import Rooms
 import Testing
 
-/// What a node makes up for when a message, an owner or other nodes are lost.
+/// How a node recovers from the loss of a message, an owner or other nodes.
 @Suite(.ownThread(nice: 5)) struct LossTests {
     @Test("a publish that is lost on its way to the owner is sent again, although nothing follows it")
     func lastPublish() throws {

@@ -9,7 +9,7 @@ import Testing
 
 @testable import Broker
 
-/// A cluster that has lost the majority of some groups for good goes on from what the survivors have.
+/// A cluster that has lost the majority of some groups for good continues from what the survivors have.
 @Suite(.ownThread(nice: 5)) struct RecoveryTests {
     private static let ids = (1...5).map { NodeID(UInt64($0)) }
     private static let nodes = ids.map { ClusterNode(id: $0, name: "n\($0)") }
@@ -51,7 +51,7 @@ import Testing
 
     // MARK: The plan
 
-    @Test("of several survivors the most complete log goes on: the higher last term, then the longer log")
+    @Test("the survivor with the most complete log wins: the higher last term, then the longer log")
     func mostComplete() throws {
         let all = Self.membership([1, 2, 3, 4, 5])
         let control = Self.control([[1, 2, 3], [1, 3, 4], [3, 4, 5], [1, 2, 5]])
@@ -95,7 +95,7 @@ import Testing
         #expect(two.items[1].entries.map(\.index) == [1, 2])
     }
 
-    @Test("a group with a majority stays as it is; a damaged copy or half of a joint step does not count")
+    @Test("a group with a majority is unchanged; a damaged replica or half of a joint step does not count")
     func majorities() throws {
         let all = Self.membership([1, 2, 3, 4, 5])
         let control = Self.control([[1, 2, 3]])
@@ -118,7 +118,7 @@ import Testing
         #expect(lost.groups.map(\.outcome) == [.goesOn(Self.ids[0]), .goesOn(Self.ids[0])])
     }
 
-    @Test("a plan needs a word on every node, and refuses what does not fit")
+    @Test("a plan must account for every node, and rejects inconsistent input")
     func refusals() throws {
         let control = Self.control([[1, 2, 3]])
         let copy = Self.copy(0, Self.membership([1, 2, 3, 4, 5]), last: 4, term: 3)
@@ -143,7 +143,7 @@ import Testing
         }
     }
 
-    @Test("a report is read as it was written, and refused when a bit of it is not")
+    @Test("a report survives a round trip, and is rejected if a bit is flipped")
     func coding() throws {
         let copies = [Self.copy(0, Self.membership([1, 2]), Self.membership([1], outgoing: [2]), last: 7, term: 3)]
         let report = Self.report(1, Self.control([[1, 2, 3]]), copies)
@@ -159,7 +159,7 @@ import Testing
 
     // MARK: The control group's state
 
-    @Test("a node that was given up is never admitted again; the former snapshot format is still read")
+    @Test("a node removed by force is never admitted again; the former snapshot format is still read")
     func formerNodes() throws {
         var state = Self.control([[1, 2, 3]])
         let old = Array(state.encodeSnapshot().dropFirst(2).dropLast(2))
@@ -268,7 +268,7 @@ import Testing
         for (row, number) in [1, 2].enumerated() {
             let rewrite = plan.rewrite(of: reports[row], at: 1, random: &random)
             disks[number] = write(rewrite, to: disks[number] ?? [])
-            // Once more is nothing to do.
+            // A second run has nothing to do.
             let again = try [1, 2].map { try report($0, disks[$0] ?? []) }
             if number == 2 { #expect(try RecoveryPlan(reports: again, lost: ["n3", "n4", "n5"]).isEmpty) }
         }

@@ -74,7 +74,7 @@ struct ChannelTests {
         #expect(clients[1].received["pattern " + prefix + "weather"] == nil)
     }
 
-    @Test("patterns are bounded, and a tick's changes of them are told once")
+    @Test("patterns are bounded, and the changes within a tick are sent once")
     func manyPatterns() throws {
         let (cluster, clients) = try ChannelTests.start { $0.hub.maxPatterns = 100 }
         let client = clients[0]
@@ -90,7 +90,7 @@ struct ChannelTests {
         #expect(client.counted[counted] == .success(3), "be:17*, and be:1* twice")
     }
 
-    @Test("a change of patterns takes as many bytes between nodes however many there are")
+    @Test("the size of a pattern update does not depend on the number of patterns")
     func smallChanges() throws {
         let (cluster, clients) = try ChannelTests.start { $0.hub.maxPatterns = 2000 }
         cluster.tell([1: 3, 2: 3, 3: 3])
@@ -118,7 +118,7 @@ struct ChannelTests {
         for number in 1000..<2000 { clients[0].subscribePattern("be:\(number)") }
         cluster.run(milliseconds: 20)
         #expect(cost("be:2*") <= first + 64)
-        // The list is whole all the same.
+        // The list is nevertheless complete.
         let counted = clients[1].publishCounted("be:1999", "hello")
         cluster.run(milliseconds: 20)
         MiniClient.deliver(cluster, clients)
@@ -147,7 +147,7 @@ struct ChannelTests {
         #expect(commands.map { clients[2].counted[$0] } == [.success(0), .success(1), .success(1), .success(1)])
     }
 
-    @Test("no pattern reaches a shard channel: it is not counted, and its messages go nowhere for it")
+    @Test("patterns never match a shard channel, neither for counts nor for delivery")
     func shardChannel() throws {
         let (cluster, clients) = try ChannelTests.start()
         clients[1].subscribePattern("*")
@@ -162,7 +162,7 @@ struct ChannelTests {
         #expect(clients[1].received.isEmpty)
     }
 
-    @Test("counts and patterns are told to the next owner")
+    @Test("counts and patterns are sent to the next owner")
     func ownerLost() throws {
         let (cluster, clients) = try ChannelTests.start()
         let owner = try #require(cluster.owner(of: "be:x"))

@@ -21,7 +21,7 @@ import Testing
         return client
     }
 
-    @Test("of consumers that come at once, as many as fit get a cursor, and the others hear of the limit")
+    @Test("concurrent consumers get cursors up to the limit, and the others get an error")
     func burstAtLimit() throws {
         let cluster = try start()
         let first = consumer("first", cluster, on: 1)
@@ -75,14 +75,14 @@ import Testing
         #expect(hub.roomCount == 0 && hub.openSession() != nil)
     }
 
-    @Test("a consumer whose cursor is of a former epoch is told of the gap, and continues at its place")
+    @Test("a consumer whose cursor is from an earlier epoch gets a gap, and continues at its position")
     func formerEpoch() throws {
         let cluster = try start()
         let node = try #require(cluster.owner(of: "jobs")) % 3 + 1
         let publisher = MiniClient(cluster, on: node)
         for number in 1...3 { publisher.publish("jobs", "\(number)") }
         cluster.run(milliseconds: 50)
-        // What an owner says of a position that was stored before the room began anew.
+        // The owner's reply for a position that was stored before the room's new epoch.
         cluster.change = { _, message in
             guard case .fetched(var reply) = message else { return }
             (reply.cursor, reply.isCursorOfFormerEpoch) = (2, true)

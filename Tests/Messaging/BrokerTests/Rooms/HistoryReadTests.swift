@@ -80,7 +80,7 @@ struct HistoryReadTests {
         let cluster = try cluster { $0.fetchBytes = 8 << 20 }
         let client = MiniClient(cluster, on: 1)
         for _ in 0..<5 {
-            // One read has room for one of them.
+            // Only one of them fits into a read.
             client.publish("long:a", String(repeating: "x", count: 300_000))
             cluster.run(milliseconds: 20)
         }

@@ -6,7 +6,7 @@ import Primitives
 import Rooms
 import Testing
 
-/// Sessions in rooms: what bounds them, what they wait for, and how they go on.
+/// Sessions in rooms: their limits, what they wait for, and how they resume.
 @Suite(.ownThread(nice: 5)) struct HubTests {
     private func isRefused(_ client: MiniClient, _ room: String, _ error: RequestError) -> Bool {
         if case .failure(error) = client.subscribed[room] { true } else { false }
@@ -16,7 +16,7 @@ import Testing
         if case .success = client.subscribed[room] { true } else { false }
     }
 
-    @Test("who leaves makes room for others: the bound on subscriptions counts those that are there")
+    @Test("the subscription limit counts only current subscriptions")
     func subscriptionBound() throws {
         let cluster = try MiniCluster(adjust: { $0.hub.maxSubscriptions = 4 })
         cluster.run(milliseconds: 500)
@@ -80,7 +80,7 @@ import Testing
         #expect(factor < 40)
     }
 
-    @Test("a consumer whose cursor finds no room hears of the limit")
+    @Test("a consumer gets an error when the cursor limit is reached")
     func cursorLimit() throws {
         let cluster = try MiniCluster()
         cluster.tell([1: 3, 2: 3, 3: 3])
@@ -108,7 +108,7 @@ import Testing
         #expect(isRefused(new, "jobs", .tooManyCursors))
     }
 
-    @Test("a subscription that ended while its cursor was being stored does not begin anew with its room")
+    @Test("a subscription that ended while its cursor was being stored is not revived by a room reset")
     func leftWhileStoring() throws {
         let cluster = try MiniCluster()
         let hub = Hub(settings: cluster.broker(1).hub.settings, now: Instant(nanoseconds: 1))
@@ -234,7 +234,7 @@ import Testing
         #expect(reader.received["a"]?.map(\.offset) == [1, 2, 3, 4, 5, 3, 4, 5])
     }
 
-    @Test("publishes that are decided make room in the window, however many bytes have passed")
+    @Test("decided publishes free the window, however many bytes have passed")
     func publishWindow() throws {
         let cluster = try MiniCluster(adjust: { $0.publishWindowBytes = 4000 })
         cluster.run(milliseconds: 500)
@@ -249,7 +249,7 @@ import Testing
         }
     }
 
-    @Test("a realtime client's subscribe is refused for now when its room has no owner, and in time")
+    @Test("a realtime client's subscribe fails promptly with a temporary error if its room has no owner")
     func withoutOwner() throws {
         let cluster = try MiniCluster()
         cluster.run(milliseconds: 500)
@@ -276,7 +276,7 @@ import Testing
         }
     }
 
-    @Test("a subscription without end to its patience begins when the room has an owner again")
+    @Test("a subscription without a timeout starts when the room has an owner again")
     func endlessPatience() throws {
         let cluster = try MiniCluster()
         cluster.run(milliseconds: 500)
@@ -305,7 +305,7 @@ import Testing
         #expect(client.received["a"]?.map(\.offset) == [1, 2, 3, 4])
     }
 
-    @Test("a subscription that takes over the session's own goes on where that one was, or from a place of its own")
+    @Test("a subscription that replaces the session's existing one continues from there, or from its own position")
     func takeOver() throws {
         let cluster = try MiniCluster()
         cluster.run(milliseconds: 500)
@@ -321,7 +321,7 @@ import Testing
         cluster.run(milliseconds: 20)
         MiniClient.deliver(cluster, [client, publisher])
         guard case .success(let first) = client.subscribed["a"] else { Issue.record("not subscribed"); return }
-        // With messages under way, in whatever turn they are.
+        // With messages in flight, in whatever turn they are.
         for hops in 1...12 {
             publish()
             cluster.settle(times: hops)
@@ -352,7 +352,7 @@ import Testing
         #expect(cluster.broker(1).hub.roomCount == 0)
     }
 
-    @Test("who leaves a room and comes again while a message is under way is in it once")
+    @Test("a session that leaves and rejoins while a message is in flight is subscribed once")
     func leaveAndComeAgain() throws {
         for hops in 1...12 {
             let cluster = try MiniCluster()
@@ -375,7 +375,7 @@ import Testing
         }
     }
 
-    @Test("who is about to begin when a room's history begins anew is in the new one, and hears of it")
+    @Test("a pending subscription joins the new epoch when the room is reset, and is notified")
     func newHistory() throws {
         let cluster = try MiniCluster()
         cluster.run(milliseconds: 500)
@@ -399,7 +399,7 @@ import Testing
         #expect(second.received["a"]?.map(\.text) == ["1", "2"])
         #expect(first.received.isEmpty, "it is told to subscribe again")
     }
-    @Test("a new epoch that has taken over the old one's messages goes on for whoever saw only those")
+    @Test("a new epoch that inherits the old one's messages continues for clients that saw only those")
     func inheritedHistory() throws {
         let cluster = try MiniCluster()
         cluster.run(milliseconds: 500)

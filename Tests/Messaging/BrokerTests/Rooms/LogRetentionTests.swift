@@ -44,7 +44,7 @@ struct LogRetentionTests {
         #expect(filled.count > 2)
     }
 
-    @Test("a follower that answers is served from the log over snapshots, up to a length, and then filled")
+    @Test("a responsive follower catches up from the log across snapshots, up to a limit, and is then filled")
     func slowFollower() throws {
         let cluster = try MiniCluster { $0.snapshotEntries = 50 }
         cluster.run(milliseconds: 500)
@@ -70,7 +70,7 @@ struct LogRetentionTests {
         }
         publish(120)
         let compacted = try raft(owner).firstIndex
-        #expect(compacted > 1, "with followers in step snapshots take the log along")
+        #expect(compacted > 1, "snapshots compact the log while followers keep up")
 
         let known = try raft(follower).lastIndex
         cluster.hold(follower)
@@ -94,7 +94,7 @@ struct LogRetentionTests {
         #expect(fillings() == 1)
     }
 
-    @Test("keys are saved anew when the log has grown by as much as they take, however many entries that is")
+    @Test("keys are saved again when the log has grown by their size, however many entries that is")
     func keySnapshots() throws {
         let cluster = try MiniCluster {
             $0.snapshotEntries = 50
@@ -130,7 +130,7 @@ struct LogRetentionTests {
         #expect(try firstIndex() > 1)
     }
 
-    @Test("keys that only become more are saved, too: each time as much has come as there was at the last time")
+    @Test("a keyspace that only grows is saved each time it has doubled")
     func growingKeys() throws {
         let cluster = try MiniCluster(nodes: 1, partitions: 4) {
             $0.snapshotEntries = 20

@@ -8,11 +8,11 @@ import Rooms
 import Testing
 
 /// Rooms that come and go, and what their messages leave behind.
-@Suite("Life of rooms", .ownThread(nice: 5))
+@Suite("Room lifetime", .ownThread(nice: 5))
 struct RoomLifeTests {
     private static let group = GroupID(partition: PartitionID(0))
 
-    /// One partition, whose rooms may end.
+    /// One partition, whose rooms may be deleted.
     private func cluster(rooms: Int = 100, adjust: (inout BrokerSettings) -> Void = { _ in }) throws -> MiniCluster {
         let cluster = try MiniCluster(nodes: 3, partitions: 1) {
             $0.hub.namespaces = NamespaceTable(
@@ -40,7 +40,7 @@ struct RoomLifeTests {
         try #require(cluster.broker(number).partitionState(PartitionID(0)))
     }
 
-    @Test("room after room is used once each: never refused, and none of them stays")
+    @Test("single-use rooms are never refused, and all of them are deleted")
     func roomAfterRoom() throws {
         let cluster = try cluster()
         let client = MiniClient(cluster, on: 2)
@@ -61,7 +61,7 @@ struct RoomLifeTests {
         #expect(try state(cluster, 1).encodeSnapshot() == state(cluster, 2).encodeSnapshot())
     }
 
-    @Test("who stays subscribed, with or without a message so far, notices nothing while other rooms end")
+    @Test("a subscriber, with or without messages so far, is unaffected when other rooms are deleted")
     func subscribed() throws {
         let cluster = try cluster()
         let listeners = (1...3).map { MiniClient(cluster, on: $0) }
@@ -79,7 +79,7 @@ struct RoomLifeTests {
                 cluster.resume(owner)
             }
         }
-        #expect(try state(cluster, 2).era > 5, "rooms ended meanwhile")
+        #expect(try state(cluster, 2).era > 5, "rooms were deleted meanwhile")
         for room in ["quiet", "silent"] { publisher.publish(room, "last") }
         cluster.run(milliseconds: 2000)
         MiniClient.deliver(cluster, listeners)
@@ -90,7 +90,7 @@ struct RoomLifeTests {
         }
     }
 
-    @Test("who returns to a room that ended is told of another epoch, and gets what is new under its own offsets")
+    @Test("a client that returns to a deleted room gets a new epoch, and new messages with their own offsets")
     func returning() throws {
         let cluster = try cluster()
         let client = MiniClient(cluster, on: 1)
@@ -121,7 +121,7 @@ struct RoomLifeTests {
         #expect(client.received["order"]?.map(\.offset) == [1, 1, 2])
     }
 
-    @Test("at the bound a publish to one more room is refused and counted")
+    @Test("at the room limit, a publish to a new room is refused and counted")
     func bound() throws {
         let cluster = try cluster(rooms: 10)
         let client = MiniClient(cluster, on: 1)
@@ -187,7 +187,7 @@ struct RoomLifeTests {
         #expect(pages == [[6, 5], [4], [], []])
     }
 
-    @Test("what is over leaves an idle partition's log, and then nothing is written any more", .thorough)
+    @Test("expired data leaves an idle partition's log, and then nothing more is written", .thorough)
     func idle() throws {
         let cluster = try MiniCluster(nodes: 1, partitions: 1) { $0.keyPartitions = 1 }
         cluster.run(milliseconds: 500)

@@ -37,7 +37,7 @@ import Testing
         #expect(client.received["later"]?.count == 1)
     }
 
-    @Test("while a node has an older program, orders are refused and never reach its log")
+    @Test("while a node runs an older version, room operations are refused and never reach its log")
     func oldPrograms() throws {
         let cluster = try MiniCluster()
         cluster.tell([1: 3, 2: 2, 3: 3])

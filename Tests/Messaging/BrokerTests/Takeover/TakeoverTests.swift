@@ -45,7 +45,7 @@ import Testing
     func goesOn() throws {
         let (cluster, client) = try paused()
         let waiting = client.publish("a", "5")
-        // It would be another message 5 than the cluster's.
+        // This would conflict with the cluster's message 5.
         cluster.broker(1).onShardMessage(.fromRedis(.publications(room, epoch: 50, messages(3..<6))))
         copy(1..<5, into: cluster)
         MiniClient.deliver(cluster, [client])
@@ -70,7 +70,7 @@ import Testing
         #expect(client.resubscribed == ["a"] && client.received["a"]?.count == 2)
     }
 
-    @Test("what has waited goes to Redis when a pause is given up, and is refused when a pause lasts too long")
+    @Test("held requests go to Redis when a pause is aborted, and are refused when it lasts too long")
     func givenUp() throws {
         let (cluster, client) = try paused()
         let early = client.publish("a", "early")
@@ -86,7 +86,7 @@ import Testing
         #expect(token.command == late)
     }
 
-    @Test("a best-effort room hears nodes that have changed their route earlier or later")
+    @Test("a best-effort room receives messages from nodes that switched their route earlier or later")
     func bestEffort() throws {
         let (cluster, client) = try paused()
         client.subscribe("be:a")
