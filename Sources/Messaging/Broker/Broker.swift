@@ -388,7 +388,7 @@ package final class Broker {
     }
 
     /// Bytes of the keys in the partition that has the most, or of their snapshot if that is larger.
-    package var largestKeyspace: Int { context.replicas.all.reduce(0) { max($0, $1.saver.keyRoom) } }
+    package var largestKeyspace: Int { context.replicas.all.reduce(0) { max($0, $1.saver.keyFootprint) } }
 
     /// Entries that this node has answered before a majority confirmed them.
     package var keyEntriesAhead: UInt64 { context.replicas.all.reduce(0) { $0 + ($1.keyOwner?.unconfirmed ?? 0) } }

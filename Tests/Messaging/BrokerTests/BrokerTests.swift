@@ -231,7 +231,10 @@ import Testing
         cluster.run(milliseconds: 1000)
         MiniClient.deliver(cluster, [live, worker])
         for client in [live, worker] {
-            #expect(client.gaps == [Gap(from: 3, to: 20, reason: .trimmed)], "the gap is reported without a new message")
+            #expect(
+                client.gaps == [Gap(from: 3, to: 20, reason: .trimmed)],
+                "the gap is reported without a new message"
+            )
         }
         for n in 21...24 { publisher.publish("short:x", "\(n)") }
         cluster.run(milliseconds: 50)

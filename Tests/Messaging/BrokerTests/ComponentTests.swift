@@ -107,7 +107,7 @@ import Testing
     }
 
     @Test("a decided command frees capacity for another one")
-    func roomForCommands() {
+    func capacityForCommands() {
         var settings = settings
         settings.pendingPublishes = 1
         let context = ShardContext(settings: settings, now: .zero, wall: 0)
@@ -190,14 +190,14 @@ import Testing
     @Test("a room that is being deleted cannot be registered, even while it still has expired messages")
     func endingRoom() throws {
         var state = try state()
-        var endings = RoomEndings()
+        var deletions = RoomDeletions()
         let (room, audience) = (RoomName("short:a"), Audience())
-        let (commands, _) = endings.next(&state, audience, isPressing: true, time: 100_000, at: .zero, settings)
+        let (commands, _) = deletions.next(&state, audience, isPressing: true, time: 100_000, at: .zero, settings)
         #expect(commands.map(\.ending) == [[room]])
         #expect(!state.isVacant(room))
-        let mayRegister = endings.mayRegister(room, state, audience, settings)
-        endings.ended()
-        let mayRegisterLater = endings.mayRegister(room, state, audience, settings)
+        let mayRegister = deletions.mayRegister(room, state, audience, settings)
+        deletions.ended()
+        let mayRegisterLater = deletions.mayRegister(room, state, audience, settings)
         #expect(!mayRegister)
         #expect(mayRegisterLater)
     }
@@ -205,16 +205,16 @@ import Testing
     @Test("a missing room cannot be registered during a deletion, which preserves the epochs already handed out")
     func missingRoom() throws {
         var state = try state()
-        var endings = RoomEndings()
+        var deletions = RoomDeletions()
         let audience = Audience()
         func mayRegister(_ room: String) -> Bool {
-            endings.mayRegister(RoomName(room), state, audience, settings)
+            deletions.mayRegister(RoomName(room), state, audience, settings)
         }
         let mayRegisterBefore = mayRegister("b")
-        let (commands, _) = endings.next(&state, audience, isPressing: true, time: 100_000, at: .zero, settings)
+        let (commands, _) = deletions.next(&state, audience, isPressing: true, time: 100_000, at: .zero, settings)
         #expect(commands.map(\.told) == [[RoomName("b")]])
         let mayRegisterMeanwhile = mayRegister("c")
-        endings.ended()
+        deletions.ended()
         let mayRegisterLater = mayRegister("c")
         #expect(mayRegisterBefore)
         #expect(!mayRegisterMeanwhile)

@@ -124,14 +124,14 @@ final class MiniCluster {
     }
 
     /// Nodes that ask to join. They stop for good once they are members.
-    private var wishes: Set<NodeID> = []
+    private var joiners: Set<NodeID> = []
 
     /// Tells everyone who is alive, and who asks to join.
     private func gossip() {
         let alive = ids.filter { brokers[$0] != nil }
         let nodes = alive.compactMap { id in settings[id]?.nodes.first { $0.id == id } }
-        for id in alive where brokers[id]?.control.member(id) != nil { wishes.remove(id) }
-        let joining = alive.filter(wishes.contains)
+        for id in alive where brokers[id]?.control.member(id) != nil { joiners.remove(id) }
+        let joining = alive.filter(joiners.contains)
         for id in alive { brokers[id]?.onNodesSeen(nodes, joining: joining, levels: levels) }
     }
 
@@ -388,7 +388,7 @@ final class MiniCluster {
         joining.seed = UInt64(number)
         settings[id] = joining
         ids.append(id)
-        wishes.insert(id)
+        joiners.insert(id)
         if levels[id] == nil { levels[id] = joining.featureLevel }
         brokers[id] = try Broker(settings: joining, restored: [], now: now, wall: wall(of: id))
         for peer in ids where peer != id && brokers[peer] != nil {

@@ -41,16 +41,16 @@ final class Timekeeper {
     /// no time yet waits for `formationTimeout`.
     func knowsTime(for owner: Owner) -> Bool {
         if clock.lead != nil || context.now - context.begunAt > .seconds(2) { return true }
-        guard context.control.version > 0, !tellsPulses else { return false }
+        guard context.control.version > 0, !sendsPulses else { return false }
         return owner.newestTime > 0 || context.now - context.begunAt >= context.settings.formationTimeout
     }
 
     // MARK: Pulses
 
-    private var tellsPulses: Bool { context.control.featureLevel >= FeatureLevel.pulses }
+    private var sendsPulses: Bool { context.control.featureLevel >= FeatureLevel.pulses }
 
     func tick() {
-        guard nextPulse <= context.now, tellsPulses else { return }
+        guard nextPulse <= context.now, sendsPulses else { return }
         nextPulse = context.now + .seconds(1)
         clock.settle(wall: ownWall, at: context.now, members: context.control.members.map(\.id))
         guard context.settings.shard == 0 else { return }
@@ -70,7 +70,7 @@ final class Timekeeper {
 
     /// - Parameter asks: requests an immediate answer.
     func sendPulse(to peer: Peer, asks: Bool = false) {
-        guard tellsPulses, context.settings.shard == 0 else { return }
+        guard sendsPulses, context.settings.shard == 0 else { return }
         let pulse = NodePulse(
             sent: context.now,
             wall: ownWall,

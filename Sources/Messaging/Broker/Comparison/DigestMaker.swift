@@ -8,7 +8,7 @@ import Raft
 final class DigestMaker {
     private struct Job {
         var replica: Replica
-        var asker: NodeID
+        var requester: NodeID
         /// Where the comparison begins.
         var from: LogIndex
         /// The next entry to read.
@@ -46,13 +46,13 @@ final class DigestMaker {
     }
 
     /// Begins to digest the replica, whose state contains the log up to `index`. Entries below `from` do not count.
-    private func begin(_ replica: Replica, at index: LogIndex, from: LogIndex, for asker: NodeID) {
+    private func begin(_ replica: Replica, at index: LogIndex, from: LogIndex, for requester: NodeID) {
         jobs.removeAll { $0.replica === replica }
         let first = replica.raft.firstIndex
         let next = LogDigest.start(from: from, of: first)
         let log = LogDigest(firstBlock: next / LogDigest.blockEntries)
         let digest = ReplicaDigest(group: replica.group, index: index, state: 0, first: first, log: log)
-        jobs.append(Job(replica: replica, asker: asker, from: from, next: next, digest: digest))
+        jobs.append(Job(replica: replica, requester: requester, from: from, next: next, digest: digest))
         guard let state = replica.snapshot else {
             return digested(replica.group, at: index, UInt64(CRC32C.checksum(context.control.encodeSnapshot())))
         }
@@ -75,7 +75,7 @@ final class DigestMaker {
         guard jobs[row].hasState, jobs[row].next > jobs[row].digest.index else { return }
         let job = jobs.remove(at: row)
         job.replica.digestIndex = job.digest.index
-        context.send(.digest(job.digest), to: job.asker)
+        context.send(.digest(job.digest), to: job.requester)
     }
 
     // MARK: Logs

@@ -29,7 +29,7 @@ package final class ReplicaComparison {
         var first: LogIndex = 0
         var progress = ComparisonProgress()
         /// The group was not idle when it was last asked without a barrier.
-        var needsMark = false
+        var needsBarrier = false
         /// Replicas differ, and no majority says which of them are right.
         var isOpen = false
         /// The majority differs from this node's replica, which must not lead any more.
@@ -39,7 +39,7 @@ package final class ReplicaComparison {
     }
 
     /// Groups that are compared at the same time.
-    private static let atOnce = 4
+    private static let maxConcurrent = 4
 
     private let context: ShardContext
     /// Indexed by group.
@@ -68,7 +68,7 @@ package final class ReplicaComparison {
         let damaged = context.replicas.all.filter { findsDamage(in: $0) }
         guard context.control.featureLevel >= FeatureLevel.replicaComparison else { return damaged }
         var due: [Replica] = []
-        var free = ReplicaComparison.atOnce
+        var free = ReplicaComparison.maxConcurrent
         for replica in context.replicas.all {
             let row = replica.row
             if replica.raft.role != .leader {
@@ -117,10 +117,10 @@ package final class ReplicaComparison {
             begun: context.now,
             deadline: context.now + .seconds(3600)
         )
-        if rows[row].needsMark || replica.raft.appliedIndex != round.index {
-            var mark = ByteWriter()
-            mark.writeVarint(first)
-            guard case .accepted(_, let index) = replica.raft.proposeMark(mark.bytes) else { return }
+        if rows[row].needsBarrier || replica.raft.appliedIndex != round.index {
+            var barrier = ByteWriter()
+            barrier.writeVarint(first)
+            guard case .accepted(_, let index) = replica.raft.proposeMark(barrier.bytes) else { return }
             round.index = index
             rows[row].round = round
             replica.mark()
@@ -129,7 +129,7 @@ package final class ReplicaComparison {
             let request = PeerMessage.digestRequest(replica.group, at: round.index, from: first)
             for voter in voters { context.send(request, to: voter) }
         }
-        rows[row].needsMark = false
+        rows[row].needsBarrier = false
     }
 
     /// Takes a replica's digest. Its index is 0 if the replica was not where the leader believed it to be.
@@ -141,7 +141,7 @@ package final class ReplicaComparison {
             // A late digest from an earlier round is ignored.
             guard digest.index == 0 else { return }
             rows[replica.row].round = nil
-            rows[replica.row].needsMark = true
+            rows[replica.row].needsBarrier = true
             rows[replica.row].next = context.now
             return
         }

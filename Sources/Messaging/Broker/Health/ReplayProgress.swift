@@ -12,7 +12,7 @@ struct ReplayProgress {
     private var startUntil: Instant?
     /// The peers that have reported that they are replaying, and when.
     private var peers: [(node: NodeID, at: Instant)] = []
-    private var toldAt = Instant.zero
+    private var reportedAt = Instant.zero
 
     /// A replica that applies what is committed within this time is up to date.
     private static let moment = Interval.milliseconds(100)
@@ -38,10 +38,10 @@ struct ReplayProgress {
         } else if !isAtLastEntry, now - since > ReplayProgress.timeout {
             isReplaying = true
         }
-        guard isReplaying != wasReplaying || isReplaying && now - toldAt >= ReplayProgress.repetition else {
+        guard isReplaying != wasReplaying || isReplaying && now - reportedAt >= ReplayProgress.repetition else {
             return false
         }
-        toldAt = now
+        reportedAt = now
         return true
     }
 

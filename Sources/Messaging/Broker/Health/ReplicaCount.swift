@@ -32,7 +32,7 @@ final class ReplicaCount {
     func beganToServe(_ replica: Replica) { if isCounted, recount(replica) { tell([replica]) } }
 
     /// The link to a node is new, so it knows nothing yet.
-    func tellAll(_ node: NodeID) {
+    func sendAll(_ node: NodeID) {
         let own = context.replicas.all.compactMap { replica in
             leads(replica) ? rows[replica.row].flatMap { $0.term == replica.raft.term ? $0 : nil } : nil
         }

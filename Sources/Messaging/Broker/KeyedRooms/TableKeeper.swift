@@ -14,7 +14,7 @@ final class TableKeeper {
     private let context: ShardContext
     private var sweep: LifecycleSweep?
     private let mirrors: [KeyMirror]
-    private var underWay = 0
+    private var inFlight = 0
 
     init(_ partition: PartitionID, _ context: ShardContext) {
         self.context = context
@@ -30,7 +30,7 @@ final class TableKeeper {
 
     /// A change has been applied.
     func applied(to room: RoomName, isRefused: Bool) {
-        underWay = max(0, underWay - 1)
+        inFlight = max(0, inFlight - 1)
         if isRefused { mirrors.first { $0.room == room }?.wasRefused() }
     }
 
@@ -38,7 +38,7 @@ final class TableKeeper {
     var hasOwnTables: Bool { sweep != nil || !mirrors.isEmpty }
 
     func next(_ state: inout PartitionState, at time: Timestamp, units: Int) -> [PublishCommand] {
-        guard underWay == 0 else { return [] }
+        guard inFlight == 0 else { return [] }
         var commands: [PublishCommand] = []
         if let due = state.nextKeyExpiry, due <= time {
             commands = state.expiredKeys(at: time, limit: max(1, units / TableKeeper.cost))
@@ -47,7 +47,7 @@ final class TableKeeper {
             commands += sweep?.next(in: state.table(of: room), at: context.now, isGone: context.isLongSilent) ?? []
         }
         for mirror in mirrors { commands += mirror.next(in: state.table(of: mirror.room)) }
-        underWay = commands.count
+        inFlight = commands.count
         return commands
     }
 }

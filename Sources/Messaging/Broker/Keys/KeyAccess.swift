@@ -54,7 +54,7 @@ final class KeyAccess {
             return relay.read(batch, hub: hub, token: token)
         }
         let deadline = context.now + context.settings.requestTimeout
-        owner.take(KeyOwner.Read(asker: .hub(hub, token), deadline: deadline, relay: relay.id, batch: batch))
+        owner.take(KeyOwner.Read(requester: .hub(hub, token), deadline: deadline, relay: relay.id, batch: batch))
     }
 
     /// Runs a read-only batch synchronously if this shard owns the keys and no other node can have taken them over.
@@ -64,7 +64,7 @@ final class KeyAccess {
         guard keyPartition < context.settings.keyPartitions, let relay = context.relays[keys: partition],
             relay.owner == context.settings.node, let owner = context.replicas.keyOwner(serving: partition)
         else { return nil }
-        return owner.readAtOnce(batch, from: relay.id, clock: directLog)
+        return owner.readInline(batch, from: relay.id, clock: directLog)
     }
 
     /// Writes and runs a batch synchronously if this shard owns the keys, no other node has a replica of them, and

@@ -57,9 +57,9 @@ struct SlowLane {
 
     /// A relay repeats a read that takes long, and must not be served twice.
     func contains(_ read: KeyOwner.Read) -> Bool {
-        guard case .relay(_, let token) = read.asker else { return false }
+        guard case .relay(_, let token) = read.requester else { return false }
         func isSame(_ other: KeyOwner.Read) -> Bool {
-            if case .relay(_, token) = other.asker { other.relay == read.relay } else { false }
+            if case .relay(_, token) = other.requester { other.relay == read.relay } else { false }
         }
         if case .read(let current, _)? = running?.work, !isOutdated, isSame(current) { return true }
         return reads.contains(where: isSame)

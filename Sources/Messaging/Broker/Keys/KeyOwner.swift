@@ -10,14 +10,14 @@ import Raft
 final class KeyOwner: Owner {
     /// A read-only batch.
     struct Read {
-        enum Asker {
+        enum Requester {
             /// The relay repeats the request if no answer arrives.
             case relay(NodeID, token: UInt64)
             /// A hub of this node. The relay keeps no state for such a read while the owner is on the same node.
             case hub(Int, RequestToken)
         }
 
-        var asker: Asker
+        var requester: Requester
         var deadline = Instant.distantFuture
         var relay: RelayID
         var batch: ArraySlice<UInt8>
@@ -125,7 +125,7 @@ final class KeyOwner: Owner {
         reads = ConfirmedReads()
         early = EarlyBatches()
         // A relay repeats its request by itself. A hub's read is only known here, so it is passed on.
-        for read in waiting { if case .hub = read.asker { refuse(read) } }
+        for read in waiting { if case .hub = read.requester { refuse(read) } }
     }
 
     /// The number of entries that were answered, but are not known to be on a majority.
@@ -168,7 +168,7 @@ final class KeyOwner: Owner {
         return writer.bytes
     }
 
-    override var entriesUnderWay: UInt64 { ahead == nil ? super.entriesUnderWay : UInt64(unwritten.count) }
+    override var entriesInFlight: UInt64 { ahead == nil ? super.entriesInFlight : UInt64(unwritten.count) }
 
     override var isPaused: Bool { staleTurn == now || slow.holdsBackWrites(applied: withState { $0.applied }) }
 
@@ -269,7 +269,7 @@ final class KeyOwner: Owner {
         replica.saver.noteApplied(effort: effort)
         if effort > 10 * SlowCommand.effortPerMillisecond { staleTurn = now }
         freeGarbage(of: &state)
-        tellChanges(by: entry.data)
+        reportChanges(by: entry.data)
     }
 
     /// Applies the entries up to `index`, which are written on this node, to `ahead` and answers them. When they are
@@ -291,7 +291,7 @@ final class KeyOwner: Owner {
                 return replica.fail(at: entry.index, "command: \(error)")
             }
             withKeys(freeGarbage)
-            tellChanges(by: entry.data)
+            reportChanges(by: entry.data)
         }
         tell(effects)
         serveReads([])
@@ -304,10 +304,10 @@ final class KeyOwner: Owner {
             replica.saver.noteApplied(effort: Int((now - slow.began).milliseconds) * SlowCommand.effortPerMillisecond)
             freeGarbage(of: &state)
             effects = command.effects
-            tellChanges(by: entry.data)
+            reportChanges(by: entry.data)
         case .ahead(_, let data):
             withKeys(freeGarbage)
-            tellChanges(by: data)
+            reportChanges(by: data)
             tell(command.effects)
         case .read(let read, _): reply(command.outcome, to: read)
         }
@@ -316,7 +316,7 @@ final class KeyOwner: Owner {
     // MARK: Answers
 
     override var answersEarly: Bool { ahead != nil }
-    override func tellEffects() { tell(effects) }
+    override func sendResults() { tell(effects) }
 
     private func notingFlushes(_ effects: [KeyPartition.Effect]) -> [KeyPartition.Effect] {
         effects.count > 1 && context.control.featureLevel >= FeatureLevel.scriptAudit
@@ -342,7 +342,7 @@ final class KeyOwner: Owner {
         var bytes = 0
         var (firstOpenResults, firstOpenServed) = (0, 0)
         /// Starts new messages if the current ones would become too long.
-        func makeRoom(for size: Int) {
+        func makeSpace(for size: Int) {
             if bytes > 0, bytes + size > 1 << 20 {
                 bytes = 0
                 (firstOpenResults, firstOpenServed) = (results.count, served.count)
@@ -357,7 +357,7 @@ final class KeyOwner: Owner {
                     continue
                 }
                 let result = KeyResults.Result(sequence: sequence, outcome: outcome)
-                makeRoom(for: outcome.byteCount)
+                makeSpace(for: outcome.byteCount)
                 if let row = results[firstOpenResults...].firstIndex(where: { $0.relay == relay }) {
                     results[row].results.append(result)
                 } else {
@@ -365,7 +365,7 @@ final class KeyOwner: Owner {
                 }
             case .served(let relay, let ticket, let reply):
                 let row = KeyServed.Reply(ticket: ticket, bytes: reply)
-                makeRoom(for: reply.count)
+                makeSpace(for: reply.count)
                 if let index = served[firstOpenServed...].firstIndex(where: { $0.relay == relay }) {
                     served[index].replies.append(row)
                 } else {
@@ -423,7 +423,7 @@ final class KeyOwner: Owner {
 
     /// Tells the nodes whose clients cache keys what an entry has changed. Called when the entry is applied to the
     /// state that reads see, and before its results are sent: a node must know whose batch made the changes.
-    func tellChanges(by entry: [UInt8]) {
+    func reportChanges(by entry: [UInt8]) {
         guard !trackers.isEmpty, let changes = withKeys({ $0.takeChanges() }) else { return }
         var message = KeysChanged(partition: partition, changes: changes)
         if let batch = KeyEntryWriter.onlyBatch(of: entry) {
@@ -481,7 +481,7 @@ final class KeyOwner: Owner {
     // MARK: Reads
 
     /// Runs a read-only batch synchronously if no other node can have taken the keys over. Returns nil otherwise.
-    func readAtOnce(_ batch: [UInt8], from relay: RelayID, clock: (any DirectLog)?) -> KeyOutcome? {
+    func readInline(_ batch: [UInt8], from relay: RelayID, clock: (any DirectLog)?) -> KeyOutcome? {
         guard !slow.isBusy, hasAgreedLevel, replica.raft.leadsAlone || holdsLease(clock), !isSlow(batch: batch[...])
         else { return nil }
         let time = time
@@ -509,11 +509,11 @@ final class KeyOwner: Owner {
 
     /// Answers the read once a majority has confirmed that this replica still leads.
     func take(_ read: Read) {
-        if read.batch.first == KeyBatch.Kind.part.rawValue { return reply(part(for: read), to: read.asker) }
+        if read.batch.first == KeyBatch.Kind.part.rawValue { return reply(part(for: read), to: read.requester) }
         if slow.isBusy || !slow.reads.isEmpty, slow.contains(read) { return }
         let pending = reads.count + early.reads.count + slow.reads.count + readClock.waiting.count
         guard pending < context.settings.pendingFetches else {
-            switch read.asker {
+            switch read.requester {
             case .relay(let node, let token): context.send(reply(.busy, token), to: node)
             case .hub(let hub, let token): context.answer(token, .failure(.busy), to: hub)
             }
@@ -535,7 +535,7 @@ final class KeyOwner: Owner {
     }
 
     func timeOut(_ read: Read) {
-        if case .hub(let hub, let token) = read.asker { context.answer(token, .failure(.timeout), to: hub) }
+        if case .hub(let hub, let token) = read.requester { context.answer(token, .failure(.timeout), to: hub) }
     }
 
     private func reply(_ status: KeyReadReply.Status, _ token: UInt64) -> PeerMessage {
@@ -544,7 +544,7 @@ final class KeyOwner: Owner {
 
     /// This replica does not lead, so it cannot answer the read.
     private func refuse(_ read: Read) {
-        switch read.asker {
+        switch read.requester {
         case .relay(let node, let token): context.send(reply(.notOwner(nil), token), to: node)
         case .hub(let hub, let token): context.relays[keys: partition]?.read(read.batch, hub: hub, token: token)
         }
@@ -567,9 +567,9 @@ final class KeyOwner: Owner {
         // after a slow one, which may be slow as well.
         let ready = reads.takeReady(applied: .max)
         var probedTo = 0
-        for place in ready.indices {
-            if place == probedTo { probedTo = prefetch(ready[place...]) }
-            answer(ready[place].read, confirmedAt: ready[place].index)
+        for position in ready.indices {
+            if position == probedTo { probedTo = prefetch(ready[position...]) }
+            answer(ready[position].read, confirmedAt: ready[position].index)
         }
     }
 
@@ -577,18 +577,18 @@ final class KeyOwner: Owner {
     private func prefetch(_ rows: ArraySlice<(read: Read, index: LogIndex)>) -> Int {
         withKeys { keys in
             guard keys.isWorthProbing else { return rows.endIndex }
-            var place = rows.startIndex
-            while place < rows.endIndex, !probes.isFull {
-                rows[place].read.batch.withUnsafeBytes { keys.note($0, in: &probes) }
-                place += 1
+            var position = rows.startIndex
+            while position < rows.endIndex, !probes.isFull {
+                rows[position].read.batch.withUnsafeBytes { keys.note($0, in: &probes) }
+                position += 1
             }
             keys.prefetch(&probes)
-            return place
+            return position
         }
     }
 
     private func answer(_ read: Read, confirmedAt index: LogIndex) {
-        if let outcome = answerAsOwner(read, confirmedAt: index) { return reply(outcome, to: read.asker) }
+        if let outcome = answerAsOwner(read, confirmedAt: index) { return reply(outcome, to: read.requester) }
         run(read)
     }
 
@@ -618,7 +618,8 @@ final class KeyOwner: Owner {
 
     private func reply(_ outcome: KeyOutcome, to read: Read) {
         var outcome = outcome
-        if case .relay(let node, let token) = read.asker, node != context.settings.node, goesInParts(outcome, read) {
+        if case .relay(let node, let token) = read.requester, node != context.settings.node, goesInParts(outcome, read)
+        {
             if keep(outcome, as: LongReplies.Name(relay: read.relay, isRead: true, number: token)) {
                 outcome = .unknown
             } else if !outcome.fitsFrame {
@@ -627,7 +628,7 @@ final class KeyOwner: Owner {
                 outcome = .replied(KeyOwner.errors(batch?.items.count ?? 0, text))
             }
         }
-        reply(outcome, to: read.asker)
+        reply(outcome, to: read.requester)
     }
 
     private func goesInParts(_ outcome: KeyOutcome, _ read: Read) -> Bool {
@@ -637,8 +638,8 @@ final class KeyOwner: Owner {
                 && read.batch.first == KeyBatch.Kind.commands.rawValue
     }
 
-    private func reply(_ outcome: KeyOutcome, to asker: Read.Asker) {
-        switch asker {
+    private func reply(_ outcome: KeyOutcome, to requester: Read.Requester) {
+        switch requester {
         case .relay(let node, let token): context.send(reply(.ok(outcome), token), to: node)
         case .hub(let hub, let token): context.answer(token, .success(outcome), to: hub)
         }

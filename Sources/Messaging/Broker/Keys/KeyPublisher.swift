@@ -73,7 +73,7 @@ struct KeyPublisher {
                 continue
             }
             messages.append((room, publication.payload))
-            if let place = author.take() { outcomes.append(others.remove(at: place)) }
+            if let position = author.take() { outcomes.append(others.remove(at: position)) }
         }
         lastRequest += 1
         let count = send(messages, RequestToken(session: .node, command: lastRequest))
@@ -92,10 +92,10 @@ struct KeyPublisher {
         }
         let last = Dictionary(zip(routes, routes.indices), uniquingKeysWith: max)
         let keepsAll = !context.hub.backlog.isOverdrawn
-        for (place, (room, payload)) in messages.enumerated() {
+        for (position, (room, payload)) in messages.enumerated() {
             let isJSON = payload.withUnsafeBytes { PayloadForm.isJSON($0) }
             let body = MessageBody(payload: payload[...], isJSON: isJSON).encoded()[...]
-            if keepsAll || last[routes[place]] == place {
+            if keepsAll || last[routes[position]] == position {
                 context.hub.publishCounted(token, room: room, body: body)
             } else {
                 context.hub.publish(.nobody, room: room, body: body)

@@ -49,8 +49,8 @@ final class KeyRelay: Relay {
     override func ownerFound() {
         if isTracking {
             // Goes first, so that this owner reports every change after the reads that follow.
-            tellOwnerOfTracking()
-            tellTrackingHubs(.everything)
+            reportTracking()
+            notifyTrackingHubs(.everything)
         }
         // An owner that answers before a majority has the batch may have lost the `hello` batch.
         if !hasSaidHello || context.settings.keyAck == .owner {
@@ -68,7 +68,7 @@ final class KeyRelay: Relay {
     }
 
     override func ownerLost() {
-        tellTrackingHubs(.everything)
+        notifyTrackingHubs(.everything)
         for token in requests.tokens { prepareForNextOwner(token) }
     }
 
@@ -244,20 +244,23 @@ final class KeyRelay: Relay {
     private func changeTracking(_ set: ReferenceWritableKeyPath<KeyRelay, ShardSet>, _ shard: Int, _ isOn: Bool) {
         let wasTracking = isTracking
         if isOn { self[keyPath: set].insert(shard) } else { self[keyPath: set].remove(shard) }
-        if wasTracking != isTracking { tellOwnerOfTracking() }
+        if wasTracking != isTracking { reportTracking() }
     }
 
-    private func tellOwnerOfTracking() {
+    private func reportTracking() {
         if let owner { context.send(.trackKeys(partition, isOn: isTracking), to: owner) }
     }
 
     /// A former owner's late message is not ignored, because a needless invalidation does no harm.
     func receive(_ changed: KeysChanged) {
-        tellTrackingHubs(changed.changes, by: changed.author.flatMap { $0.relay == id ? undecided($0.sequence) : nil })
+        notifyTrackingHubs(
+            changed.changes,
+            by: changed.author.flatMap { $0.relay == id ? undecided($0.sequence) : nil }
+        )
     }
 
     /// Uses the same path as replies, so that invalidations and replies stay in order.
-    private func tellTrackingHubs(_ changes: KeyChanges, by author: CommandStream.Command? = nil) {
+    private func notifyTrackingHubs(_ changes: KeyChanges, by author: CommandStream.Command? = nil) {
         for hub in trackingHubs {
             // Another hub would mistake the token for one of its own.
             context.answer(.keysChanged(changes, by: author?.hub == hub ? author?.token : nil), to: hub)

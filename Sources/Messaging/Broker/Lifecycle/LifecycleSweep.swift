@@ -20,15 +20,15 @@ struct LifecycleSweep {
 
     let events: LifecycleEvents
     private var run: Run?
-    private var nextLook = Instant.zero
+    private var nextCheck = Instant.zero
 
     init(room: RoomName) { events = LifecycleEvents(room: room) }
 
     /// Returns the next changes. Those that it has returned before must have been applied to `table`.
     mutating func next(in table: KeyedTable, at now: Instant, isGone: (NodeID) -> Bool) -> [PublishCommand] {
-        if let current = run.take() { return goOn(current, table) }
-        guard nextLook <= now else { return [] }
-        nextLook = now + LifecycleSweep.interval
+        if let current = run.take() { return proceed(current, table) }
+        guard nextCheck <= now else { return [] }
+        nextCheck = now + LifecycleSweep.interval
         var commands: [PublishCommand] = []
         for row in LifecycleSweep.rows(.node, after: nil, table).rows {
             guard let node = LifecycleEvents.node(in: MessageBody.key(of: row.body) ?? [], .node) else { continue }
@@ -41,7 +41,7 @@ struct LifecycleSweep {
         return commands
     }
 
-    private mutating func goOn(_ current: Run, _ table: KeyedTable) -> [PublishCommand] {
+    private mutating func proceed(_ current: Run, _ table: KeyedTable) -> [PublishCommand] {
         guard let kind = current.kinds.first else { return [events.ending(current.row, .node)] }
         let (rows, next) = LifecycleSweep.rows(kind, after: current.after, table)
         run = current

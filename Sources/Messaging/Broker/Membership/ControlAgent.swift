@@ -12,7 +12,7 @@ final class ControlAgent {
     /// Nil unless this node leads the control group.
     private(set) var controlLeader: ControlLeader?
     /// The leader that was last sent this node's settings, and when the link to it came up.
-    private var toldSettings: (leader: NodeID, term: Term, link: Instant)?
+    private var reportedSettings: (leader: NodeID, term: Term, link: Instant)?
     /// Operators' requests that the leader has not answered, oldest first.
     private var controlRequests: [(token: UInt64, deadline: Instant)] = []
 
@@ -37,7 +37,7 @@ final class ControlAgent {
     }
 
     func tick() {
-        tellSettings()
+        reportSettings()
         controlLeader?.tick()
         expireControlRequests()
         departure.tick()
@@ -50,14 +50,14 @@ final class ControlAgent {
     func noteEmpty(shard: Int) { departure.noteEmpty(shard: shard) }
 
     /// Tells each new control leader what this node's file says, and once more over each new link.
-    private func tellSettings() {
+    private func reportSettings() {
         guard context.control.featureLevel >= FeatureLevel.sharedSettings, let replica = context.replicas.control,
             let leader = replica.raft.leader,
             let peer = context.peers.first(where: { $0.id == leader && $0.isUp })
         else { return }
         let term = replica.raft.term
-        if let told = toldSettings, told == (leader, term, peer.upSince) { return }
-        toldSettings = (leader, term, peer.upSince)
+        if let told = reportedSettings, told == (leader, term, peer.upSince) { return }
+        reportedSettings = (leader, term, peer.upSince)
         context.send(.settings(context.settings.shared), to: leader)
     }
 

@@ -81,7 +81,7 @@ final class ControlFollower {
                     .control,
                     index: entry.index,
                     reason: "the cluster was created with \(setting) = \(made), but the file says \(wanted): "
-+ "change it back, because the number is fixed at creation"
+                        + "change it back, because the number is fixed at creation"
                 )
             )
             return

@@ -20,7 +20,7 @@ final class ControlLeader {
     private var refused: Set<NodeID> = []
     private let begunAt: Instant
     /// The settings in each member's configuration file.
-    private var words: [NodeID: SharedSettings] = [:]
+    private var reported: [NodeID: SharedSettings] = [:]
     /// The members as of the last tally, if it changed nothing and no settings have been reported since.
     private var counted: [NodeID] = []
     /// The loads that each node last reported, and when.
@@ -175,8 +175,8 @@ final class ControlLeader {
     /// How long members have to say what is in their files before the first agreement.
     private static let timeout = Interval.seconds(5)
 
-    func receive(_ word: SharedSettings, from node: NodeID) {
-        words[node] = word
+    func receive(_ shared: SharedSettings, from node: NodeID) {
+        reported[node] = shared
         counted = []
     }
 
@@ -185,15 +185,15 @@ final class ControlLeader {
     private func agreeOnSettings() -> Bool {
         let members = control.members.map(\.id)
         guard control.featureLevel >= FeatureLevel.sharedSettings, counted != members else { return false }
-        words = words.filter { members.contains($0.key) }
-        words[settings.node] = settings.shared
+        reported = reported.filter { members.contains($0.key) }
+        reported[settings.node] = settings.shared
         if control.agreed == nil, now - begunAt < ControlLeader.timeout,
-            !members.allSatisfy({ words[$0] != nil || !context.isReachable($0) })
+            !members.allSatisfy({ reported[$0] != nil || !context.isReachable($0) })
         {
             return false
         }
         let before = control.agreed?.settings ?? settings.shared
-        let agreed = before.changed(by: members.compactMap { words[$0] }, members: members.count)
+        let agreed = before.changed(by: members.compactMap { reported[$0] }, members: members.count)
         guard agreed != control.agreed?.settings else {
             counted = members
             return false

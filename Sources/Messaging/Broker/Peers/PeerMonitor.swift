@@ -34,12 +34,12 @@ final class PeerMonitor {
         context.links.watch(node, waiting: waiting)
         if context.peers[node]?.isSuspected == true { context.outbox.events.append(.peerRecovered(node)) }
         let peer = context.peers.connect(node, at: context.now)
-        if !leaderships.isStanding, context.settings.shard == 0 {
+        if !leaderships.isEligible, context.settings.shard == 0 {
             context.outbox.peers.append(Envelope(node, .standing(mayLead: false)))
         }
         timekeeper.sendPulse(to: peer, asks: true)
         ownerships.announce(to: node)
-        for replica in context.replicas.all where replica.replay.isReplaying { replica.tellReplay() }
+        for replica in context.replicas.all where replica.replay.isReplaying { replica.reportReplay() }
         elections.campaignWhereNobodyLeads()
     }
 

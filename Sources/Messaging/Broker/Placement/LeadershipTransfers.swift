@@ -19,7 +19,7 @@ final class LeadershipTransfers {
 
     /// The most transfers in flight at a time. Each transfer pauses the publishes of its partition for a moment, and
     /// all of them use the other nodes' disks.
-    private static let atOnce = 8
+    private static let maxConcurrent = 8
     /// A transfer that has not led to a new leader within this time is repeated.
     private static let interval = Interval.seconds(1)
     /// Leadership is only given to a follower that is at most this many entries behind, because publishes wait during a
@@ -32,8 +32,8 @@ final class LeadershipTransfers {
     /// The node is being drained.
     private var hasResigned = false
     /// Whether the other nodes were last told that this node takes leaderships.
-    private(set) var isStanding = true
-    private var diskWellSince = Instant.zero
+    private(set) var isEligible = true
+    private var diskHealthySince = Instant.zero
 
     init(_ context: ShardContext) {
         self.context = context
@@ -43,7 +43,7 @@ final class LeadershipTransfers {
     var mayLead: Bool { context.disk == .well && !hasResigned }
 
     func tick() {
-        tellStanding()
+        announceEligibility()
         if !mayLead { handOver() }
     }
 
@@ -54,7 +54,7 @@ final class LeadershipTransfers {
     func resign() {
         guard !hasResigned else { return }
         hasResigned = true
-        tellStanding()
+        announceEligibility()
         for row in rows.indices { rows[row].nextHandOver = context.now }
         handOver()
     }
@@ -63,7 +63,7 @@ final class LeadershipTransfers {
     func standAgain() {
         guard hasResigned else { return }
         hasResigned = false
-        tellStanding()
+        announceEligibility()
     }
 
     /// The number of groups that this node leads and that another node could take over immediately.
@@ -73,24 +73,24 @@ final class LeadershipTransfers {
     ///
     /// After a problem with its disk, the node takes no leaderships until the disk has been healthy for `settleIn`.
     /// Such a problem often returns soon, and each time all leaderships would move.
-    private func tellStanding() {
-        let mayStand = mayLead && (isStanding || context.now - diskWellSince >= context.settings.settleIn)
-        guard context.settings.shard == 0, mayStand != isStanding else { return }
-        isStanding = mayStand
+    private func announceEligibility() {
+        let mayStand = mayLead && (isEligible || context.now - diskHealthySince >= context.settings.settleIn)
+        guard context.settings.shard == 0, mayStand != isEligible else { return }
+        isEligible = mayStand
         context.broadcast(.standing(mayLead: mayStand))
     }
 
     /// Runs on every tick while the node is drained or its disk has problems.
     private func handOver() {
         let led = context.replicas.all.filter { $0.raft.role == .leader }
-        var underWay = led.count { rows[$0.row].nextHandOver > context.now }
+        var inFlight = led.count { rows[$0.row].nextHandOver > context.now }
         for replica in led where rows[replica.row].nextHandOver <= context.now {
-            guard underWay < LeadershipTransfers.atOnce else { return }
+            guard inFlight < LeadershipTransfers.maxConcurrent else { return }
             guard let target = context.successor(of: replica), !replica.isReplaying(at: target.id),
                 target.match + LeadershipTransfers.entriesBehind >= replica.raft.lastIndex
             else { continue }
             give(replica, to: target.id)
-            underWay += 1
+            inFlight += 1
         }
     }
 
@@ -105,14 +105,14 @@ final class LeadershipTransfers {
     /// here.
     func diskChanged() {
         if context.disk == .well {
-            diskWellSince = context.now
+            diskHealthySince = context.now
         } else {
             // All groups at once, because the disk may fail completely at any time.
             for replica in context.replicas.all where replica.raft.role == .leader {
                 if let target = context.successor(of: replica) { give(replica, to: target.id) }
             }
         }
-        tellStanding()
+        announceEligibility()
     }
 
     // MARK: Preferred owners

@@ -10,7 +10,7 @@ import Rooms
 /// meantime, so a crowd that joins at once takes few messages, and never fills the queue of a link.
 struct PresenceFeed<Item: PresenceItem> {
     private var queue: Deque<Item> = []
-    private var underWay: (items: [Item], since: Instant)?
+    private var inFlight: (items: [Item], since: Instant)?
     private var lastSent: UInt64 = 0
     private var lastReceived: UInt64 = 0
     /// Somebody waits for an item in the queue, so it does not wait for the next tick.
@@ -20,7 +20,7 @@ struct PresenceFeed<Item: PresenceItem> {
 
     /// The number of items that are not sent yet.
     var count: Int { queue.count }
-    var awaitsNote: Bool { underWay != nil }
+    var awaitsAck: Bool { inFlight != nil }
 
     mutating func append(_ item: Item, isPressing: Bool = false) {
         queue.append(item)
@@ -29,9 +29,9 @@ struct PresenceFeed<Item: PresenceItem> {
 
     /// Returns the batch to send now: the next one, or the last one again if it was not acknowledged within `timeout`.
     mutating func batch(at now: Instant, timeout: Interval) -> (number: UInt64, items: [Item])? {
-        if let (items, since) = underWay {
+        if let (items, since) = inFlight {
             guard now - since >= timeout else { return nil }
-            underWay = (items, now)
+            inFlight = (items, now)
             return (lastSent, items)
         }
         guard !queue.isEmpty else { return nil }
@@ -44,11 +44,11 @@ struct PresenceFeed<Item: PresenceItem> {
         isPressing = !queue.isEmpty
         if queue.isEmpty { queue = [] }
         lastSent += 1
-        underWay = (items, now)
+        inFlight = (items, now)
         return (lastSent, items)
     }
 
-    mutating func noted(_ number: UInt64) { if number == lastSent { underWay = nil } }
+    mutating func noted(_ number: UInt64) { if number == lastSent { inFlight = nil } }
 
     /// The other side has sent a batch. Returns false if it is a repeat.
     mutating func accept(_ number: UInt64) -> Bool {

@@ -31,7 +31,7 @@ final class PresenceOwner {
         }
 
         /// The node's members stay until it has reported them all again.
-        func callAnew() {
+        func restartCall() {
             call += 1
             callAt = .zero
             feed = PresenceFeed()
@@ -63,7 +63,7 @@ final class PresenceOwner {
     }
 
     /// The link to the node was reset. The node may have restarted by the time it reconnects.
-    func linkWasLost(to node: NodeID) { line(to: node)?.callAnew() }
+    func linkWasLost(to node: NodeID) { line(to: node)?.restartCall() }
 
     private func line(to node: NodeID) -> Line? { lines.first { $0.node == node } }
 
@@ -77,7 +77,7 @@ final class PresenceOwner {
         for member in context.control.members { addLine(to: member.id) }
         // A node that cannot keep up with the changes gets the lists again, which are shorter.
         for line in lines where line.feed.count + line.held.count > context.settings.presenceBacklog + 2 * memberCount {
-            line.callAnew()
+            line.restartCall()
         }
         guard let end = gathersUntil, end <= context.now || lines.allSatisfy(\.isKnown) else { return }
         gathersUntil = nil
@@ -97,7 +97,7 @@ final class PresenceOwner {
     }
 
     private func flush(_ line: Line) {
-        guard line.callAt != nil || line.feed.count > 0 || line.feed.awaitsNote, context.isReachable(line.node) else {
+        guard line.callAt != nil || line.feed.count > 0 || line.feed.awaitsAck, context.isReachable(line.node) else {
             return
         }
         let timeout = context.settings.presenceResend
@@ -119,7 +119,7 @@ final class PresenceOwner {
     func receive(_ message: PresenceMessage.ToOwner, from node: NodeID) {
         switch message {
         case .hello:
-            line(to: node)?.callAnew()
+            line(to: node)?.restartCall()
             tick()
         case .reports(let call, let number, let reports):
             guard let line = line(to: node), line.call == call else { return }

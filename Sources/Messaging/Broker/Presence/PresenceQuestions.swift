@@ -6,14 +6,14 @@ import Rooms
 /// The questions about presence that a relay has for the owner. Equal ones that are not sent yet become one, so a
 /// crowd that asks who is there does not make the owner send the same page to a node for each of them.
 struct PresenceQuestions {
-    struct Asker {
+    struct Requester {
         var hub: Int
         var token: RequestToken
     }
 
     private struct Row {
         var query: PresenceQuery
-        var askers: [Asker]
+        var requesters: [Requester]
         var deadline: Instant
     }
 
@@ -24,20 +24,20 @@ struct PresenceQuestions {
     /// The tokens of the questions that are not sent yet, in order and by query.
     private var unsent: Deque<UInt64> = []
     private var open: [PresenceQuery: UInt64] = [:]
-    private(set) var askerCount = 0
+    private(set) var requesterCount = 0
 
     /// Bounds the pages that the owner has to keep for this relay.
     private static let sentMax = 256
 
-    mutating func add(_ query: PresenceQuery, _ asker: Asker, until deadline: Instant) {
-        askerCount += 1
+    mutating func add(_ query: PresenceQuery, _ requester: Requester, until deadline: Instant) {
+        requesterCount += 1
         if let token = open[query] {
-            rows[token]?.askers.append(asker)
+            rows[token]?.requesters.append(requester)
             return
         }
         let token = tokens.upperBound
         tokens = tokens.lowerBound..<(token + 1)
-        rows[token] = Row(query: query, askers: [asker], deadline: deadline)
+        rows[token] = Row(query: query, requesters: [requester], deadline: deadline)
         unsent.append(token)
         open[query] = token
     }
@@ -55,21 +55,21 @@ struct PresenceQuestions {
     mutating func restart() { unsent = Deque(rows.keys.sorted()) }
 
     /// Removes a question that was sent, and returns those who wait for its answer.
-    mutating func answer(_ token: UInt64) -> [Asker] {
+    mutating func answer(_ token: UInt64) -> [Requester] {
         guard let row = rows.removeValue(forKey: token) else { return [] }
-        askerCount -= row.askers.count
-        return row.askers
+        requesterCount -= row.requesters.count
+        return row.requesters
     }
 
     /// Removes the questions whose deadlines are not after `time`, and returns their askers.
-    mutating func takeOverdue(at time: Instant) -> [Asker] {
-        var askers: [Asker] = []
+    mutating func takeOverdue(at time: Instant) -> [Requester] {
+        var requesters: [Requester] = []
         while let token = tokens.first, rows[token]?.deadline ?? .zero <= time {
             tokens.removeFirst()
             if unsent.first == token { unsent.removeFirst() }
             if let query = rows[token]?.query, open[query] == token { open[query] = nil }
-            askers += answer(token)
+            requesters += answer(token)
         }
-        return askers
+        return requesters
     }
 }

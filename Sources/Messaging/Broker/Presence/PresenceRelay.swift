@@ -66,7 +66,7 @@ final class PresenceRelay {
             size -= 1
             feed?.append(.unwatch(name))
             removeIfUnused(name)
-        case .ask(let query, let hub, let token): ask(query, PresenceQuestions.Asker(hub: hub, token: token))
+        case .ask(let query, let hub, let token): ask(query, PresenceQuestions.Requester(hub: hub, token: token))
         }
     }
 
@@ -96,19 +96,19 @@ final class PresenceRelay {
         if let room = rooms[name], room.members.isEmpty, room.view == nil { rooms[name] = nil }
     }
 
-    private func ask(_ query: PresenceQuery, _ asker: PresenceQuestions.Asker) {
+    private func ask(_ query: PresenceQuery, _ requester: PresenceQuestions.Requester) {
         let settings = context.settings
         guard context.featureLevel >= FeatureLevel.presence else {
-            return tell([asker], .failure(.featureLevel))
+            return tell([requester], .failure(.featureLevel))
         }
-        guard !relay.isDegraded else { return tell([asker], .failure(.noQuorum)) }
-        guard questions.askerCount < settings.pendingFetches else { return tell([asker], .failure(.busy)) }
-        questions.add(query, asker, until: context.now + settings.presenceGrace + .seconds(1))
+        guard !relay.isDegraded else { return tell([requester], .failure(.noQuorum)) }
+        guard questions.requesterCount < settings.pendingFetches else { return tell([requester], .failure(.busy)) }
+        questions.add(query, requester, until: context.now + settings.presenceGrace + .seconds(1))
         flush()
     }
 
-    private func tell(_ askers: [PresenceQuestions.Asker], _ result: Result<PresencePage, PresenceError>) {
-        for asker in askers { context.tell(.presenceAnswered(asker.token, result), to: asker.hub) }
+    private func tell(_ requesters: [PresenceQuestions.Requester], _ result: Result<PresencePage, PresenceError>) {
+        for requester in requesters { context.tell(.presenceAnswered(requester.token, result), to: requester.hub) }
     }
 
     // MARK: Calls
@@ -138,7 +138,7 @@ final class PresenceRelay {
             return send(.hello)
         }
         // Questions follow all changes so far, so that a client finds itself in the room that it has just entered.
-        while feed?.awaitsNote == false, let (token, query) = questions.next() {
+        while feed?.awaitsAck == false, let (token, query) = questions.next() {
             feed?.append(.question(token: token, query), isPressing: true)
         }
         guard isTick || feed?.isPressing == true,
@@ -188,7 +188,7 @@ final class PresenceRelay {
             if room.events.isEmpty { changed.append((name, room)) }
             room.events += events
         }
-        func tellChanges() {
+        func reportChanges() {
             for (name, room) in changed {
                 for (hub, serial) in room.watchers {
                     context.tell(.presenceChanged(name, serial: serial, room.events), to: hub)
@@ -205,14 +205,14 @@ final class PresenceRelay {
                 change(name) { $0.view?.take(part, isFirst: isFirst, isLast: isLast) }
                 guard isLast, rooms[name]?.newcomers.isEmpty == false else { continue }
                 // Their list has these changes already.
-                tellChanges()
+                reportChanges()
                 welcomeNewcomers(name)
             case .answer(let token, let page):
                 // A page must not follow changes that are newer than it.
-                tellChanges()
+                reportChanges()
                 tell(questions.answer(token), .success(page))
             }
         }
-        tellChanges()
+        reportChanges()
     }
 }

@@ -28,7 +28,7 @@ struct Roster {
     mutating func set(_ member: PresenceMember, call: UInt64) -> PresenceMember? {
         let row = Row(member: member, call: call)
         if runs.isEmpty { runs = [[]] }
-        let (run, index) = place(of: member.id)
+        let (run, index) = position(of: member.id)
         if index < runs[run].count, runs[run][index].member.id == member.id {
             let former = runs[run][index].member
             runs[run][index].call = call
@@ -53,7 +53,7 @@ struct Roster {
     /// Returns false if there is no such member.
     mutating func remove(_ id: UInt64) -> Bool {
         guard !runs.isEmpty else { return false }
-        let (run, index) = place(of: id)
+        let (run, index) = position(of: id)
         guard index < runs[run].count, runs[run][index].member.id == id else { return false }
         subtract(fromCounts: runs[run].remove(at: index).member)
         if runs[run].isEmpty {
@@ -68,7 +68,7 @@ struct Roster {
     /// The call in which a member was last reported, or nil if there is no such member.
     func call(of id: UInt64) -> UInt64? {
         guard !runs.isEmpty else { return nil }
-        let (run, index) = place(of: id)
+        let (run, index) = position(of: id)
         return index < runs[run].count && runs[run][index].member.id == id ? runs[run][index].call : nil
     }
 
@@ -80,7 +80,7 @@ struct Roster {
     func page(from id: UInt64, limit: Int, bytes: Int) -> PresencePage {
         var page = PresencePage(clients: UInt64(count), users: UInt64(users.count))
         guard limit > 0, !runs.isEmpty else { return page }
-        let start = place(of: id)
+        let start = position(of: id)
         var weight = 0
         for run in start.run..<runs.count {
             for row in runs[run][(run == start.run ? start.index : 0)...] {
@@ -96,7 +96,7 @@ struct Roster {
     }
 
     /// Returns where the member with this id is, or belongs.
-    private func place(of id: UInt64) -> (run: Int, index: Int) {
+    private func position(of id: UInt64) -> (run: Int, index: Int) {
         let run = Roster.first(below: runs.count - 1) { runs[$0][runs[$0].count - 1].member.id >= id }
         return (run, Roster.first(below: runs[run].count) { runs[run][$0].member.id >= id })
     }

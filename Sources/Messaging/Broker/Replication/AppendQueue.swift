@@ -84,7 +84,7 @@ final class AppendQueue {
                 part.replica.raft.onAppended(term: part.term, index: part.index)
                 part.replica.keyOwner?.runAhead(written: part.index)
                 deliver(part.messages, from: part.replica)
-                part.replica.receiver.installWhenQuiet()
+                part.replica.receiver.installWhenIdle()
                 part.replica.mark()
             }
         }

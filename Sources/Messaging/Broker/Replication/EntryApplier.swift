@@ -60,7 +60,7 @@ final class EntryApplier {
         if !owner.isServing, last.term == replica.raft.term, replica.raft.role == .leader {
             ownerships.beginServing(replica, owner)
         }
-        if owner.isServing, !isAnswered { owner.tellEffects() }
+        if owner.isServing, !isAnswered { owner.sendResults() }
         replica.roomOwner?.effects.removeAll(keepingCapacity: true)
         replica.keyOwner?.effects.removeAll(keepingCapacity: true)
     }

@@ -96,7 +96,7 @@ final class Ownerships {
     func announce(to node: NodeID) {
         let list = ownedPartitions
         if !list.isEmpty { context.outbox.peers.append(Envelope(node, .owners(list))) }
-        replicaCount.tellAll(node)
+        replicaCount.sendAll(node)
     }
 
     private var ownedPartitions: [PeerMessage.Ownership] {

@@ -96,12 +96,12 @@ final class Replica {
         // A damaged replica applies nothing, and is counted as missing anyway.
         let applied = isFaulty ? raft.commitIndex : raft.appliedIndex
         if replay.note(applied: applied, committed: raft.commitIndex, hasLeader: hasHadLeader, at: context.now) {
-            tellReplay()
+            reportReplay()
         }
     }
 
     /// Tells the other nodes whether this replica is replaying. They understand it from feature level 4 on.
-    func tellReplay() {
+    func reportReplay() {
         guard context.featureLevel >= FeatureLevel.replayReports else { return }
         context.broadcast(.replaying(group, isOn: replay.isReplaying))
     }

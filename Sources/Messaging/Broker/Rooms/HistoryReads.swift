@@ -19,7 +19,7 @@ struct HistoryReads {
         var readsHeld = false
     }
 
-    struct Asker {
+    struct Requester {
         var node: NodeID
         /// The answer without its messages.
         var reply: FetchReply
@@ -27,25 +27,25 @@ struct HistoryReads {
         var deadline: Instant
     }
 
-    private var askers: [Part: [Asker]] = [:]
+    private var requesters: [Part: [Requester]] = [:]
     private(set) var count = 0
 
     /// Returns true if the part is not being read yet.
-    mutating func join(_ part: Part, _ asker: Asker) -> Bool {
+    mutating func join(_ part: Part, _ requester: Requester) -> Bool {
         count += 1
-        askers[part, default: []].append(asker)
-        return askers[part]?.count == 1
+        requesters[part, default: []].append(requester)
+        return requesters[part]?.count == 1
     }
 
     func isAwaited(_ part: Part, at now: Instant) -> Bool {
-        askers[part]?.contains { $0.deadline > now } ?? false
+        requesters[part]?.contains { $0.deadline > now } ?? false
     }
 
     /// Ends the read, and returns those who still wait for it.
-    mutating func finish(_ part: Part, at now: Instant) -> [Asker] {
-        let all = askers.removeValue(forKey: part) ?? []
+    mutating func finish(_ part: Part, at now: Instant) -> [Requester] {
+        let all = requesters.removeValue(forKey: part) ?? []
         count -= all.count
-        assert(askers.isEmpty == (count == 0), "only waiting readers count against the limit")
+        assert(requesters.isEmpty == (count == 0), "only waiting readers count against the limit")
         return all.filter { $0.deadline > now }
     }
 }
@@ -67,18 +67,18 @@ extension RoomOwner {
             readsHeld: readsHeld
         )
         let deadline = now + context.settings.resendAfter * 2
-        if histories.join(part, HistoryReads.Asker(node: node, reply: reply, deadline: deadline)) {
+        if histories.join(part, HistoryReads.Requester(node: node, reply: reply, deadline: deadline)) {
             read(scan, upTo: state.applied, part)
         }
     }
 
     private func read(_ scan: LogScan, upTo: LogIndex, _ part: HistoryReads.Part) {
         context.read(replica, from: scan.index, upTo: min(upTo, scan.furthest), maxBytes: 512 << 10) { entries in
-            self.goOn(scan, upTo: upTo, part, entries)
+            self.proceed(scan, upTo: upTo, part, entries)
         }
     }
 
-    private func goOn(_ scan: LogScan, upTo: LogIndex, _ part: HistoryReads.Part, _ entries: [Entry]?) {
+    private func proceed(_ scan: LogScan, upTo: LogIndex, _ part: HistoryReads.Part, _ entries: [Entry]?) {
         guard isServing, let entries else { return answer(part, nil) }
         var scan = scan
         do throws(DecodeError) {
@@ -96,15 +96,15 @@ extension RoomOwner {
 
     /// - Parameter scan: nil if the log could not be read.
     private func answer(_ part: HistoryReads.Part, _ scan: LogScan?) {
-        let askers = histories.finish(part, at: now)
-        guard !askers.isEmpty else { return }
+        let requesters = histories.finish(part, at: now)
+        guard !requesters.isEmpty else { return }
         // Retention may have removed messages during the read, so the head is computed again. If the room was deleted,
         // the messages belong to its former epoch.
         let time = max(state.now, context.wall)
         let head = part.readsHeld ? state.head(of: part.room) : state.head(of: part.room, at: time)
         let publications = scan?.publications.filter { $0.offset >= head.first } ?? []
-        for asker in askers {
-            var reply = asker.reply
+        for requester in requesters {
+            var reply = requester.reply
             if let scan, head.epoch == part.epoch {
                 // A plain read keeps the end that the room had when it was requested. Otherwise the reader would assume
                 // that the reply covers the messages published since.
@@ -115,7 +115,7 @@ extension RoomOwner {
             } else {
                 reply.status = .busy
             }
-            context.send(.fetched(reply), to: asker.node)
+            context.send(.fetched(reply), to: requester.node)
         }
     }
 }

@@ -36,7 +36,7 @@ struct NodePatterns {
     /// The version that the owner knows if no message was lost. Nil: it needs the whole list.
     private var told: UInt64?
     /// When the owner was last sent the whole list.
-    private var wholeTold: Instant?
+    private var fullListSentAt: Instant?
 
     var isEmpty: Bool { hubs.isEmpty }
 
@@ -56,11 +56,11 @@ struct NodePatterns {
     /// Returns the whole list for the owner. If it was sent at the same instant already, because several requests are
     /// repeated together, the others only refer to it.
     mutating func whole(at now: Instant) -> PatternChanges {
-        guard told != version || wholeTold != now else {
+        guard told != version || fullListSentAt != now else {
             return PatternChanges(former: version, version: version, [])
         }
         told = version
-        wholeTold = now
+        fullListSentAt = now
         return PatternChanges(former: 0, version: version, all)
     }
 

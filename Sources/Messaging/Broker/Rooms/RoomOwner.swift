@@ -23,7 +23,7 @@ final class RoomOwner: Owner {
     private var reads = ConfirmedReads<(read: Read, node: NodeID)>()
     var histories = HistoryReads()
     private var failures = RecentFailures()
-    private var endings = RoomEndings()
+    private var deletions = RoomDeletions()
     private var sweep = SweepSchedule()
     private let releasing = PacedTask(.timers)
     private let tableKeeping = PacedTask(.timers)
@@ -40,7 +40,7 @@ final class RoomOwner: Owner {
     /// The namespaces that this owner last wrote to the log.
     private var configured: NamespaceTable?
     /// When to look for expired data next.
-    private var nextCare = Instant.zero
+    private var nextMaintenance = Instant.zero
     /// The effects of the last applied entries.
     var effects: [PartitionState.Effect] = []
 
@@ -80,7 +80,7 @@ final class RoomOwner: Owner {
         gather { $0.configure(context.shared.namespaces, epochSeed: context.random.next() | 1) }
     }
 
-    override func began() { endings.interestWasLost(at: now) }
+    override func began() { deletions.interestWasLost(at: now) }
 
     override func ended() {
         presence = nil
@@ -88,7 +88,7 @@ final class RoomOwner: Owner {
         audience = Audience(context.settings.channelNames)
         reads = ConfirmedReads()
         failures = RecentFailures()
-        endings.ownershipEnded()
+        deletions.ownershipEnded()
         sweep.finish(isWhole: false)
         adopting = 0
         configured = nil
@@ -97,7 +97,7 @@ final class RoomOwner: Owner {
 
     /// The node is down, so its subscribers are removed.
     func remove(_ node: NodeID) {
-        endings.interestWasLost(at: now)
+        deletions.interestWasLost(at: now)
         audience.remove(node)
         presence?.linkWasLost(to: node)
     }
@@ -120,7 +120,7 @@ final class RoomOwner: Owner {
 
     /// Adds commands to the entry that this turn will propose.
     func gather(_ add: (inout RoomEntryWriter) -> Void) {
-        closeOldBatch()
+        closeOldEntry()
         if batch == nil { batch = RoomEntryWriter(timestamp: timeOfEntry()) }
         add(&batch!)
         if batch!.byteCount >= context.settings.batchBytes, let entry = takeOpenEntry() { enqueue(entry) }
@@ -144,7 +144,7 @@ final class RoomOwner: Owner {
     // MARK: Publishing
 
     override func take(_ message: PublishStream) {
-        makeRoom(for: message.commands.count)
+        makeSpace(for: message.commands.count)
         for (offset, command) in message.commands.enumerated() {
             gather {
                 $0.publish(
@@ -159,7 +159,7 @@ final class RoomOwner: Owner {
 
     /// Sends the effects of the entries that were just applied: one message of results to each relay, and one message
     /// per room and interested node.
-    override func tellEffects() {
+    override func sendResults() {
         var results: [PublishedResults] = []
         var rooms: [(name: RoomName, epoch: UInt64, nodes: [NodeID], receivers: Int, publications: [Publication])] = []
         // All rows but the last. Most entries concern a single room, and need no dictionary.
@@ -185,8 +185,8 @@ final class RoomOwner: Owner {
         for effect in effects {
             guard case .published(let relay, let sequence, let room, let outcome, let publication) = effect else {
                 switch effect {
-                case .roomsEnded: endings.ended()
-                case .moved(let upTo): sweepOn(from: upTo)
+                case .roomsEnded: deletions.ended()
+                case .moved(let upTo): continueSweep(from: upTo)
                 case .released(let room, let epoch, let publication):
                     context.counters.scheduledPublishes += 1
                     _ = spread(publication, in: room, epoch)
@@ -304,7 +304,7 @@ final class RoomOwner: Owner {
     /// Proposes scheduled messages that are due, and returns the units of work.
     private func release(limit: Int) -> Int {
         // An entry that is being gathered has its time already, and no message may be stamped earlier than it is due.
-        closeOldBatch()
+        closeOldEntry()
         let time = batch?.timestamp ?? timeOfEntry()
         let (releases, units) = state.takeReleases(at: time, limit: limit) { release, due in
             context.counters.scheduledLateness += time - min(time, due)
@@ -428,9 +428,9 @@ final class RoomOwner: Owner {
         if withState({ $0.isReleaseDue(at: time) }) { releasing.request(for: self, step: release) }
         keepTables()
         if hasMoreExpired { expiring.request(for: self, step: expire) }
-        guard now >= nextCare else { return }
-        nextCare = now + context.settings.raftTick
-        if mayHouseOver { expiring.request(for: self, step: expire) }
+        guard now >= nextMaintenance else { return }
+        nextMaintenance = now + context.settings.raftTick
+        if needsExpiry { expiring.request(for: self, step: expire) }
         guard context.control.featureLevel >= FeatureLevel.roomCleanup else { return }
         let (format, isCrowded) = withState { ($0.format, $0.isCrowded) }
         let newest = PartitionState.format(at: context.control.featureLevel)
@@ -440,10 +440,10 @@ final class RoomOwner: Owner {
             gather { $0.adopt(format: newest) }
             return
         }
-        if endings.mayEnd(isPressing: isCrowded, at: now, context.settings) {
-            ending.request(for: self) { [self] _ in endRooms(isPressing: isCrowded) }
+        if deletions.mayDelete(isPressing: isCrowded, at: now, context.settings) {
+            ending.request(for: self) { [self] _ in deleteRooms(isPressing: isCrowded) }
         }
-        if sweep.begin(&state, at: now, context.settings, isDiskFull: context.disk == .full) { sweepOn(from: 0) }
+        if sweep.begin(&state, at: now, context.settings, isDiskFull: context.disk == .full) { continueSweep(from: 0) }
     }
 
     /// Proposes to remove what has expired, and returns the units of work.
@@ -456,7 +456,7 @@ final class RoomOwner: Owner {
     }
 
     /// An idle partition writes no entries, and a crowded one does not wait for the interval.
-    private var mayHouseOver: Bool {
+    private var needsExpiry: Bool {
         let since = now - lastHousekeeping
         if since >= context.settings.housekeeping {
             let time = timeOfEntry()
@@ -468,17 +468,17 @@ final class RoomOwner: Owner {
     }
 
     /// Each of these publishes may create a room. If that could exceed the limit, empty rooms are deleted first.
-    private func makeRoom(for publishes: Int) {
+    private func makeSpace(for publishes: Int) {
         let mayFill = withState {
             $0.roomLimit - $0.roomCount < 2 * publishes && $0.format >= PartitionState.endingFormat
         }
-        if mayFill { context.hub.budget.spend(endRooms(isPressing: true), on: .cleanup) }
+        if mayFill { context.hub.budget.spend(deleteRooms(isPressing: true), on: .cleanup) }
     }
 
     /// Returns the units of work.
-    private func endRooms(isPressing: Bool) -> Int {
-        guard endings.mayEnd(isPressing: isPressing, at: now, context.settings) else { return 0 }
-        let (commands, visited) = endings.next(
+    private func deleteRooms(isPressing: Bool) -> Int {
+        guard deletions.mayDelete(isPressing: isPressing, at: now, context.settings) else { return 0 }
+        let (commands, visited) = deletions.next(
             &state,
             audience,
             isPressing: isPressing,
@@ -492,13 +492,13 @@ final class RoomOwner: Owner {
 
     /// Returns false if the answer must wait, because the room may be about to be deleted.
     private func mayRegister(_ room: RoomName) -> Bool {
-        endings.mayRegister(room, state, audience, context.settings)
+        deletions.mayRegister(room, state, audience, context.settings)
     }
 
     // MARK: Sweeping the log
 
     /// Continues the sweep with the next part of the log. The messages below `upTo` have just been moved.
-    private func sweepOn(from upTo: LogIndex) {
+    private func continueSweep(from upTo: LogIndex) {
         guard isServing, let end = sweep.end else { return }
         guard state.logFloor >= upTo, state.logFloor <= end,
             let next = LogSweep(state, at: max(state.now, context.wall))
@@ -508,7 +508,7 @@ final class RoomOwner: Owner {
 
     private func read(_ next: LogSweep, upTo end: LogIndex) {
         context.read(replica, from: next.index, upTo: end, maxBytes: 512 << 10) { [self, term] entries in
-            if self.term == term { perform(.cleanup) { [self] in goOn(next, entries?[...]) } }
+            if self.term == term { perform(.cleanup) { [self] in proceed(next, entries?[...]) } }
         }
     }
 
@@ -517,7 +517,7 @@ final class RoomOwner: Owner {
     private static let sweepStep = 2048
 
     /// Returns the units of work.
-    private func goOn(_ begun: LogSweep, _ entries: ArraySlice<Entry>?) -> Int {
+    private func proceed(_ begun: LogSweep, _ entries: ArraySlice<Entry>?) -> Int {
         guard let end = sweep.end else { return 0 }
         // The log was compacted in the meantime, or the disk failed. A later sweep tries again.
         guard var entries, entries.first?.index == begun.index else {
@@ -543,7 +543,7 @@ final class RoomOwner: Owner {
         } else if entries.isEmpty {
             read(part, upTo: end)
         } else {
-            perform(.cleanup) { [self, part, entries] in goOn(part, entries) }
+            perform(.cleanup) { [self, part, entries] in proceed(part, entries) }
         }
         return units
     }

@@ -89,7 +89,7 @@ final class RoomRelay: Relay {
         // Registrations go first, because the owner only counts subscribers of registered rooms.
         for name in order { register(name) }
         patterns.ownerChanged()
-        if !patterns.isEmpty { tellAllPatterns(token: 0) }
+        if !patterns.isEmpty { sendAllPatterns(token: 0) }
         for token in requests.tokens {
             guard let question = requests[token], !question.isRegistration else { continue }
             if question.isSentOnce, requests.isSent(token) { fail(token, .timeout) } else { send(request: token) }
@@ -135,7 +135,7 @@ final class RoomRelay: Relay {
         presence?.tick()
         if owner != nil {
             if lifecycle != nil { feedLifecycle() }
-            askAgain()
+            retryStaleRequests()
             registerWanted()
             for token in requests.tokens where !requests.isSent(token) { send(request: token) }
             if let due = cursorsDue, due <= now {
@@ -260,7 +260,7 @@ final class RoomRelay: Relay {
         guard let room = rooms[name] else { return }
         switch room.state {
         case .live:
-            tellCount(name)
+            reportCount(name)
             answerWaiting(name)
         case .wanted where owner != nil: register(name)
         case .wanted where isDegraded && !room.isStored: answerWaiting(name)
@@ -273,7 +273,7 @@ final class RoomRelay: Relay {
         rooms[name]?.subscribers -= count
         rooms[name]?.hubs.remove(hub)
         rooms[name]?.waiting.remove(hub)
-        guard rooms[name]?.hubs.isEmpty == true else { return tellCount(name) }
+        guard rooms[name]?.hubs.isEmpty == true else { return reportCount(name) }
         if case .registering(let token) = rooms[name]?.state { requests.remove(token) }
         rooms[name] = nil
         compactOrder()
@@ -426,7 +426,7 @@ final class RoomRelay: Relay {
             request.token = token
             context.send(.fetch(request), to: owner)
         case .counts(let counts, _, _): context.send(.subscribers(partition, token: token, counts), to: owner)
-        case .patterns: tellAllPatterns(token: token)
+        case .patterns: sendAllPatterns(token: token)
         case .announce(let room, let body, _, _):
             sendOnce(.announceCounted(partition, token: token, room, body: body))
         case .channels(let query, _, _): context.send(.channelQuery(partition, token: token, query), to: owner)
@@ -434,7 +434,7 @@ final class RoomRelay: Relay {
     }
 
     /// Repeats requests that may have been lost with the owner's former term, or on the link.
-    private func askAgain() {
+    private func retryStaleRequests() {
         var hasTimedOut = false
         defer { if hasTimedOut { dropUnwantedMessages() } }
         for token in requests.tokens
@@ -515,12 +515,12 @@ final class RoomRelay: Relay {
             return
         }
         rooms[name]?.subscribers += delta
-        guard token != 0 else { return tellCount(name) }
+        guard token != 0 else { return reportCount(name) }
         let count = SubscriberCount(room: name, count: UInt32(clamping: room.subscribers + delta))
         ask(.counts([count], hub: hub, token: token))
     }
 
-    private func tellCount(_ name: RoomName) {
+    private func reportCount(_ name: RoomName) {
         guard let room = rooms[name] else { return }
         let count = SubscriberCount(room: name, count: UInt32(clamping: room.subscribers))
         send(.subscribers(partition, token: 0, [count]))
@@ -535,7 +535,7 @@ final class RoomRelay: Relay {
         send(.patternChanges(partition, token: request, told))
     }
 
-    private func tellAllPatterns(token: UInt64) {
+    private func sendAllPatterns(token: UInt64) {
         // Older owners know no other message.
         guard context.control.featureLevel >= FeatureLevel.patternDeltas else {
             return send(.patterns(partition, token: token, patterns.all))

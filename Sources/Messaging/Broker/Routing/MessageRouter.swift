@@ -110,8 +110,8 @@ final class MessageRouter {
             context.replicas.roomOwner(serving: partition)?.receive(query, token: token, from: node)
         case .keyRead(let read):
             if let owner = context.replicas.keyOwner(serving: read.partition) {
-                let asker = KeyOwner.Read.Asker.relay(node, token: read.token)
-                owner.take(KeyOwner.Read(asker: asker, relay: read.relay, batch: read.batch))
+                let requester = KeyOwner.Read.Requester.relay(node, token: read.token)
+                owner.take(KeyOwner.Read(requester: requester, relay: read.relay, batch: read.batch))
             } else {
                 let status = KeyReadReply.Status.notOwner(otherOwner(read.partition))
                 let reply = KeyReadReply(partition: read.partition, token: read.token, status: status)

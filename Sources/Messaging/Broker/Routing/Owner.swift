@@ -25,7 +25,7 @@ class Owner {
     final var meter = LoadMeter()
     final var lastHousekeeping: Instant
     private final var logTime = LogTime()
-    private final var batchBegan = Instant.zero
+    private final var entryOpenedAt = Instant.zero
     private static let gatheringTime = Interval.milliseconds(10)
 
     final var now: Instant { context.now }
@@ -53,7 +53,7 @@ class Owner {
     func takeOpenEntry() -> [UInt8]? { nil }
     var hasOpenEntry: Bool { false }
     /// The number of entries in flight, which delay the next one.
-    var entriesUnderWay: UInt64 { replica.raft.uncommittedEntries() }
+    var entriesInFlight: UInt64 { replica.raft.uncommittedEntries() }
     /// True if no entry may be proposed for now.
     var isPaused: Bool { false }
     /// Gives an entry its final form, just before it is proposed. Returns what was cut off as the next entry.
@@ -71,7 +71,7 @@ class Owner {
     /// True if entries are answered when they are written here, before they are committed and applied.
     var answersEarly: Bool { false }
     /// Sends the results of the entries that were just applied.
-    func tellEffects() {}
+    func sendResults() {}
     /// Does periodic work. Called about every 10 ms.
     func housekeep() {}
 
@@ -128,10 +128,10 @@ class Owner {
 
     /// Call it before a command is gathered. An entry has the time of its first command, so it only takes further ones
     /// for a moment. Otherwise a message from the end of a disk's stall of 1 s would expire 1 s too early.
-    final func closeOldBatch() {
-        if hasOpenEntry, now - batchBegan <= Owner.gatheringTime { return }
+    final func closeOldEntry() {
+        if hasOpenEntry, now - entryOpenedAt <= Owner.gatheringTime { return }
         if let entry = takeOpenEntry() { enqueue(entry) }
-        batchBegan = now
+        entryOpenedAt = now
     }
 
     /// Proposes the gathered commands to Raft. Entries that Raft cannot accept yet stay queued, in order.
@@ -140,7 +140,7 @@ class Owner {
     /// one. A busy partition therefore writes a few large entries, and an idle one writes each command immediately.
     final func propose() {
         guard hasOpenEntry || !queued.isEmpty, !context.hold.isActive, !isPaused else { return }
-        if queued.isEmpty, entriesUnderWay >= context.settings.entriesInFlight { return }
+        if queued.isEmpty, entriesInFlight >= context.settings.entriesInFlight { return }
         if let batch = takeOpenEntry() { queued.append(batch) }
         while !isPaused, var data = queued.popFirst() {
             if let rest = finish(&data) { queued.prepend(rest) }

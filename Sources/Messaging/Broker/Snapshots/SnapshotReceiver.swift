@@ -75,7 +75,7 @@ final class SnapshotReceiver {
         for entry in chunk.entries where entry.index == transfer!.firstEntry + UInt64(transfer!.entries.count) {
             transfer!.entries.append(entry)
         }
-        if transfer!.isComplete { return installWhenQuiet() }
+        if transfer!.isComplete { return installWhenIdle() }
         tell(node, index: chunk.descriptor.index, received: transfer!.received)
     }
 
@@ -84,7 +84,7 @@ final class SnapshotReceiver {
     }
 
     /// Replaces the replica on disk once no append to the old log is in flight.
-    func installWhenQuiet() {
+    func installWhenIdle() {
         guard let transfer, transfer.isComplete, !isInstalling, replica.pendingAppends == 0 else { return }
         if !replica.isFaulty, !replica.raft.prepareSnapshot(transfer.descriptor) {
             // The log has caught up in the meantime.

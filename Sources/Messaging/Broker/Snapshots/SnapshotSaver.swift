@@ -63,7 +63,7 @@ final class SnapshotSaver {
     ///
     /// The last snapshot says nothing about keys that have come since, so its excess counts twice at most. By then, the
     /// log has usually grown enough for the next one.
-    var keyRoom: Int {
+    var keyFootprint: Int {
         guard let keyBytes, lastSizes.keys > 0 else { return keyBytes ?? 0 }
         let growth = min(2, Double(keyBytes) / Double(lastSizes.keys))
         return keyBytes + Int(Double(max(0, lastSizes.snapshot - lastSizes.keys)) * growth)

@@ -161,10 +161,10 @@ final class SnapshotSender {
             from: from,
             upTo: transfer.descriptor.index,
             maxBytes: context.settings.snapshotChunkBytes
-        ) { entries in self.goOn(to: node, from: from, entries) }
+        ) { entries in self.proceed(to: node, from: from, entries) }
     }
 
-    private func goOn(to node: NodeID, from: LogIndex, _ entries: [Entry]?) {
+    private func proceed(to node: NodeID, from: LogIndex, _ entries: [Entry]?) {
         // The answer may belong to a transfer that has ended, and the log of the current one may begin later.
         guard let transfer = transfers[node], transfer.isReading, from >= transfer.firstEntry else { return }
         transfers[node]?.isReading = false

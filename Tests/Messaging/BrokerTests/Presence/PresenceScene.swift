@@ -153,11 +153,11 @@ final class PresenceScene {
     func page(of room: String, at node: Int, from: UInt64 = 0, limit: Int = 1000, bytes: Int = .max) throws
         -> PresencePage
     {
-        let asker = connect("asker", on: node, about: room)
-        defer { close(asker) }
-        ask(asker, from: from, limit: limit, bytes: bytes)
-        for _ in 0..<500 where asker.answers.isEmpty { run(milliseconds: 10) }
-        return try #require(asker.answers.first).get()
+        let requester = connect("asker", on: node, about: room)
+        defer { close(requester) }
+        ask(requester, from: from, limit: limit, bytes: bytes)
+        for _ in 0..<500 where requester.answers.isEmpty { run(milliseconds: 10) }
+        return try #require(requester.answers.first).get()
     }
 
     func names(in room: String, at node: Int) throws -> [String] { try page(of: room, at: node).names.sorted() }

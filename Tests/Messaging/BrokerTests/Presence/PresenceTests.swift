@@ -272,10 +272,10 @@ import Testing
         #expect(try scene.page(of: "hall", at: ann.node, limit: 0) == PresencePage(clients: 10_003, users: 5003))
 
         let before = scene.bytes
-        let askers = crowd.filter { $0.node == ann.node }.prefix(1000)
-        for asker in askers { scene.ask(asker, limit: 100) }
+        let requesters = crowd.filter { $0.node == ann.node }.prefix(1000)
+        for requester in requesters { scene.ask(requester, limit: 100) }
         scene.run(milliseconds: 10)
-        #expect(askers.allSatisfy { $0.picture?.count == 100 } && scene.bytes - before < 10_000)
+        #expect(requesters.allSatisfy { $0.picture?.count == 100 } && scene.bytes - before < 10_000)
     }
 
     @Test("pages name everybody who stays exactly once, whoever comes and goes, also over a failover")

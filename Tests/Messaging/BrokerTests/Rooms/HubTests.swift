@@ -277,7 +277,7 @@ import Testing
     }
 
     @Test("a subscription without a timeout starts when the room has an owner again")
-    func endlessPatience() throws {
+    func noTimeout() throws {
         let cluster = try MiniCluster()
         cluster.run(milliseconds: 500)
         let publisher = MiniClient(cluster, on: 1)

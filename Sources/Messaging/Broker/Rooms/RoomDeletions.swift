@@ -5,7 +5,7 @@ import Rooms
 ///
 /// A subscriber must never see a new epoch of a room that it is subscribed to. So no room is deleted while nodes may
 /// not have registered their rooms yet, which is the case after a change of owner and after a lost link.
-struct RoomEndings {
+struct RoomDeletions {
     struct Command {
         var ending: [RoomName]
         var told: [RoomName]
@@ -16,13 +16,13 @@ struct RoomEndings {
 
     /// Rooms that are named in a command that is not applied yet.
     private var ending: Set<RoomName> = []
-    private var lastEnd = Instant.zero
+    private var lastDeletion = Instant.zero
     /// Rooms that do not exist, but whose epochs were given to a subscriber since the last deletion.
     private var told: Set<RoomName> = []
     /// When `told` reaches this size, the rooms without listeners are removed from it.
-    private var toldMost = RoomLimits().roomsPerPartition
+    private var pruneThreshold = RoomLimits().roomsPerPartition
     /// The era in which all rooms with listeners that do not exist are added to `told` again.
-    private var nextTelling: UInt64 = 0
+    private var nextRefreshEra: UInt64 = 0
     /// When nodes with subscribers may last have been unregistered.
     private var interestLostAt = Instant.zero
 
@@ -31,7 +31,7 @@ struct RoomEndings {
     mutating func ownershipEnded() {
         ending = []
         told = []
-        nextTelling = 0
+        nextRefreshEra = 0
     }
 
     /// The command was applied.
@@ -52,9 +52,9 @@ struct RoomEndings {
         if !ending.isEmpty { return false }
         if !state.contains(room) {
             // If no room is deleted for a long time, `told` must not grow with rooms whose subscribers have left.
-            if told.count >= toldMost {
+            if told.count >= pruneThreshold {
                 told = told.filter { audience.hasListeners($0) }
-                toldMost = max(RoomLimits().roomsPerPartition, 2 * told.count)
+                pruneThreshold = max(RoomLimits().roomsPerPartition, 2 * told.count)
             }
             told.insert(room.compacted())
         }
@@ -64,10 +64,10 @@ struct RoomEndings {
     /// Returns whether rooms may be deleted now. `isPressing` means that the partition is near its room limit.
     /// Otherwise, reconnecting clients get the same grace period as after an unsubscribe, and there is at most one
     /// deletion per second, because the epochs given to clients are only remembered for a limited number of deletions.
-    func mayEnd(isPressing: Bool, at now: Instant, _ settings: BrokerSettings) -> Bool {
+    func mayDelete(isPressing: Bool, at now: Instant, _ settings: BrokerSettings) -> Bool {
         let known = interestLostAt + settings.registrationTime
         return ending.isEmpty && now >= (isPressing ? known : known + settings.vacancy)
-            && (isPressing || now - lastEnd >= .seconds(1))
+            && (isPressing || now - lastDeletion >= .seconds(1))
     }
 
     /// Returns the commands that delete the rooms which are due, and how many rooms were looked at.
@@ -81,8 +81,8 @@ struct RoomEndings {
     ) -> (commands: [Command], visited: Int) {
         let timeout = settings.vacancy.nanoseconds / 1_000_000
         let since = isPressing ? time : time - min(time, timeout)
-        var names = state.vacantRooms(since: since, limit: RoomEndings.most)
-        if isPressing { names += state.overdueRooms(at: time, limit: RoomEndings.most) }
+        var names = state.vacantRooms(since: since, limit: RoomDeletions.most)
+        if isPressing { names += state.overdueRooms(at: time, limit: RoomDeletions.most) }
         var over: [RoomName] = []
         for name in names {
             if audience.hasListeners(name) {
@@ -93,9 +93,9 @@ struct RoomEndings {
         }
         guard !over.isEmpty else { return ([], names.count) }
         ending = Set(over)
-        lastEnd = now
-        if state.era >= nextTelling {
-            nextTelling = state.era + PartitionState.erasKept / 2
+        lastDeletion = now
+        if state.era >= nextRefreshEra {
+            nextRefreshEra = state.era + PartitionState.erasKept / 2
             for name in audience.roomNames
             where !state.contains(name) && state.stores(name) {
                 told.insert(name)
@@ -104,9 +104,9 @@ struct RoomEndings {
         var rest = told.sorted(by: RoomName.precedes)[...]
         told = []
         var commands: [Command] = []
-        while rest.count > RoomEndings.most {
-            commands.append(Command(ending: [], told: Array(rest.prefix(RoomEndings.most))))
-            rest = rest.dropFirst(RoomEndings.most)
+        while rest.count > RoomDeletions.most {
+            commands.append(Command(ending: [], told: Array(rest.prefix(RoomDeletions.most))))
+            rest = rest.dropFirst(RoomDeletions.most)
         }
         commands.append(Command(ending: over, told: Array(rest)))
         return (commands, commands.reduce(names.count) { $0 + $1.told.count })
