@@ -45,6 +45,9 @@ final class RoomRelay: Relay {
         case patterns(hub: Int, token: UInt64)
         case announce(RoomName, ArraySlice<UInt8>, hub: Int, RequestToken)
         case channels(ChannelQuery, hub: Int, token: UInt64)
+        /// Answered when everything sent before it has reached the owner. It travels as an empty list of subscriber
+        /// counts, which owners of all versions acknowledge.
+        case receipt
 
         var isRegistration: Bool { if case .registration = self { true } else { false } }
         /// Repeating the request would publish a second message.
@@ -393,6 +396,8 @@ final class RoomRelay: Relay {
 
     // MARK: Requests
 
+    override func requestReceipt() { ask(.receipt) }
+
     func fetch(_ fetch: RoomRequest.Fetch, hub: Int) {
         guard requests.count < context.settings.pendingFetches, !isDegraded else {
             let error = isDegraded ? RequestError.noQuorum : .busy
@@ -426,6 +431,7 @@ final class RoomRelay: Relay {
             request.token = token
             context.send(.fetch(request), to: owner)
         case .counts(let counts, _, _): context.send(.subscribers(partition, token: token, counts), to: owner)
+        case .receipt: context.send(.subscribers(partition, token: token, []), to: owner)
         case .patterns: sendAllPatterns(token: token)
         case .announce(let room, let body, _, _):
             sendOnce(.announceCounted(partition, token: token, room, body: body))
@@ -488,6 +494,7 @@ final class RoomRelay: Relay {
         requests.remove(token)
         switch question {
         case .registration: break
+        case .receipt: endReceiptWait()
         case .fetch(_, let hub, let fetch):
             context.tell(.fetched(token: fetch.token, fetch.room, .failure(error)), to: hub)
         case .announce(_, _, let hub, let request): context.tell(.received(request, .failure(error)), to: hub)
@@ -573,6 +580,7 @@ final class RoomRelay: Relay {
         case (.channels(_, RoomRelay.ownHub, _)?, .channels(.table(let page))): lifecycle?.read(page)
         case (.channels(_, let hub, let number)?, .channels(let reply)):
             context.tell(.channelReply(token: number, partition, .success(reply)), to: hub)
+        case (.receipt?, .noted): endReceiptWait()
         default: return
         }
         requests.remove(token)

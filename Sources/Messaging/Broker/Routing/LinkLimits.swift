@@ -17,6 +17,8 @@ package struct LinkLimits: Sendable {
     package var publications: Int
     /// Up to this, a partition with nothing in flight may always send, so that a flood of messages cannot stop writes.
     package var reserve: Int
+    /// Up to this, relays trickle best-effort messages. The rest of the reserve is left to writes.
+    var bestEffortReserve: Int { publications + (reserve - publications) / 2 }
     /// Smaller payloads are not counted before they reach the link.
     package var smallPayload = 1024
 

@@ -36,6 +36,8 @@ class Relay {
     /// Messages outside of the stream that wait for capacity on the link, and their size.
     private final var held: Deque<PeerMessage> = []
     private final var heldBytes = 0
+    /// True while held messages that were sent over a full link may still be queued on it.
+    private final var awaitsReceipt = false
     /// This relay's part of the node's backlog.
     private final var charged = Backlog.Amount()
     /// True if the relay is on this turn's agenda.
@@ -63,6 +65,8 @@ class Relay {
     func fail(_ command: CommandStream.Command, _ error: RequestError) {}
     /// Whether the command may use the disk's reserve, so that a full disk can be emptied.
     func freesSpace(_ command: ArraySlice<UInt8>) -> Bool { false }
+    /// Sends the owner a request without effect, and calls `endReceiptWait` when it is answered or has failed.
+    func requestReceipt() {}
     /// Does periodic work. Called about every 10 ms.
     func tick() { tickOwner() }
 
@@ -211,21 +215,49 @@ class Relay {
             guard !isLinkFull else { return trickle(to: owner) }
             let commands = stream.next(for: partition, window: window)
             if let commands { context.send(.publish(commands), to: owner) }
-            guard let message = held.popFirst() else { if commands == nil { return } else { continue } }
-            heldBytes -= message.payloadBytes
-            charge()
-            context.send(message, to: owner)
+            guard !held.isEmpty else { if commands == nil { return } else { continue } }
+            sendFirstHeld(to: owner)
         }
     }
 
-    /// Keeps a few commands in flight on a link that others fill, and lets the rest wait.
+    private final func sendFirstHeld(to owner: NodeID) {
+        let message = held.removeFirst()
+        heldBytes -= message.payloadBytes
+        charge()
+        context.send(message, to: owner)
+    }
+
+    /// Keeps a few commands and held messages in flight on a link that others fill, and lets the rest wait.
     private final func trickle(to owner: NodeID) {
         context.agenda.waitForLink(self)
+        trickleHeld(to: owner)
         let window = Backlog.Amount(commands: context.settings.publishWindow, bytes: PeerMessage.bulkBytes)
         guard stalledAt == nil, context.links.bytesWaiting(for: owner) <= context.settings.link.reserve,
             let commands = stream.next(for: partition, window: window)
         else { return }
         context.send(.publish(commands), to: owner)
+    }
+
+    /// Held messages are not acknowledged, so each window of them is followed by a request for a receipt, and the next
+    /// window waits for it. Trickling at a fixed rate instead would fill a slow link and defeat the backpressure.
+    private final func trickleHeld(to owner: NodeID) {
+        guard !awaitsReceipt else { return }
+        var sent = 0
+        while sent < PeerMessage.bulkBytes, let bytes = held.first?.payloadBytes,
+            context.links.bytesWaiting(for: owner) + bytes <= context.settings.link.bestEffortReserve
+        {
+            // The frame and the room's name take space too, even if the payload is empty.
+            sent += bytes + 32
+            sendFirstHeld(to: owner)
+        }
+        guard sent > 0 else { return }
+        awaitsReceipt = true
+        requestReceipt()
+    }
+
+    final func endReceiptWait() {
+        awaitsReceipt = false
+        if !held.isEmpty { mark() }
     }
 
     /// Sends the owner a message that is never repeated, as soon as the link has capacity.

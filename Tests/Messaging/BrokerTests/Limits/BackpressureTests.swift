@@ -125,6 +125,23 @@ import Testing
         #expect(publisher.published.values.count { (try? $0.get()) != nil } == 5)
     }
 
+    @Test("best-effort publishes cross a saturated link in order, one window per round trip")
+    func bestEffortTrickles() {
+        let (publisher, reader) = (MiniClient(cluster, on: other), MiniClient(cluster, on: owner))
+        reader.subscribe("be:a")
+        run(50, reader)
+        fillLink(from: other, to: owner).value = cluster.broker(other).settings.link.publications
+        cluster.isLost = { _, _, message in if case .noted = message { true } else { false } }
+        let texts = (1...6).map { "\($0)\(text)" }
+        for text in texts { publisher.publish("be:a", text) }
+        run(200, reader)
+        #expect(reader.received["be:a"]?.count == 2, "the second window waits for the receipt of the first")
+        cluster.heal()
+        run(2500, reader)
+        #expect(reader.received["be:a"]?.map(\.text) == texts)
+        #expect(cluster.broker(other).hub.backlog.total == Backlog.Amount())
+    }
+
     @Test("a publish that has timed out in front of a full link leaves the backlog")
     func timedOut() {
         let publisher = MiniClient(cluster, on: other)
