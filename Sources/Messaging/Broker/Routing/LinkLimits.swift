@@ -81,6 +81,7 @@ extension PeerMessage {
         case .channelReply(_, _, .table(let page)): return size(page.publications)
         case .channelReply(_, _, .scheduled(let page)): return page.messages.reduce(0) { $0 + $1.body.count }
         case .keyResults(let message): return message.results.reduce(0) { $0 + $1.outcome.byteCount }
+        case .keyServed(let message): return message.replies.reduce(0) { $0 + $1.bytes.count }
         case .keyRead(let read): return read.batch.count
         case .keyReadReply(let reply):
             guard case .ok(.replied(let bytes)) = reply.status else { return 0 }

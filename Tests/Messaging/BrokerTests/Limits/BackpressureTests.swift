@@ -188,6 +188,24 @@ import Testing
         #expect(client.reply(command) == "$20000\r\n\(text)\(text)\r\n")
     }
 
+    @Test("a large reply to a blocked command counts against the link's limits")
+    func largeServedReply() throws {
+        let keyOwner = try #require(cluster.keyOwner())
+        let (waiter, pusher) = (MiniClient(cluster, on: keyOwner % 3 + 1), MiniClient(cluster, on: keyOwner))
+        waiter.execute("BLPOP list 0", waits: true)
+        run(100, waiter)
+        fillLink(from: keyOwner, to: waiter.number).value = 0
+        var counted = 0
+        cluster.onTurn = { _, outbox in
+            for envelope in outbox.peers { if case .keyServed = envelope.message { counted += envelope.countedBytes } }
+        }
+        pusher.execute("RPUSH list \(text)")
+        run(100, waiter)
+        let reply = Array("*2\r\n$4\r\nlist\r\n$10000\r\n\(text)\r\n".utf8)
+        #expect(waiter.served.values.compactMap { $0 } == [reply])
+        #expect(counted == reply.count)
+    }
+
     @Test("best-effort publishes are answered late while the node is backed up")
     func bestEffortIsPaced() {
         let publisher = MiniClient(cluster, on: other)
