@@ -101,6 +101,19 @@ extension RealProcesses {
             return seen
         }
 
+        /// The offset at which a named consumer's stored cursor resumes. Publishes and acknowledges nothing.
+        private static func nextOffset(of name: String, _ cluster: ProcessCluster) async throws -> UInt64? {
+            let client = try await cluster.client(0, alone: true)
+            var offset: UInt64?
+            for await event in client.subscribe("kept:orders", cursor(name)) {
+                guard case .message(let message) = event else { continue }
+                offset = message.offset
+                break
+            }
+            await client.close()
+            return offset
+        }
+
         /// Kills all nodes and deletes their disks.
         private static func destroy(_ cluster: ProcessCluster) async throws {
             for index in cluster.nodes.indices { cluster.child(index)?.signal(SIGKILL) }
@@ -133,6 +146,11 @@ extension RealProcesses {
                     try await client.acknowledge("kept:orders", RoomPosition(epoch: message.epoch, offset: 3))
                     break
                 }
+                // Relays flush acknowledgements only once a second, and the backup must contain this one.
+                let isStored = try await eventually(within: 30) {
+                    try await Self.nextOffset(of: "worker", cluster) == 4
+                }
+                #expect(isStored, "the cursor is stored")
                 let chain = Chain()
                 let running = Task { try await chain.run(cluster) }
                 #expect(try await eventually(within: 60) { chain.acknowledged.value >= 100 })
