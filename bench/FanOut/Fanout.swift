@@ -76,7 +76,7 @@ struct Fanout: ParsableCommand {
         var target: Target
         var label: String
         var backend: Deployment
-        /// Why its rounds were given up. The other targets can still be measured.
+        /// Why its rounds were abandoned. The other targets can still be measured.
         var failure: String?
     }
 

@@ -1,7 +1,7 @@
 import ArgumentParser
 import Foundation
 
-/// Measures what strangers with forged tokens cost, compared with clients that are let in.
+/// Measures the cost of clients with forged tokens, compared with clients that are admitted.
 struct Admission: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Measures the server's CPU for refusing a forged token, compared with letting a client in."

@@ -27,7 +27,7 @@ struct BackupBenchmark: ParsableCommand {
     var rounds = 3
     @Option(help: "Seconds of each measurement without a backup.")
     var seconds = 10.0
-    @Option(help: "Seconds after which a backup or the restore is given up.")
+    @Option(help: "Timeout for a backup or the restore, in seconds.")
     var patience = 600.0
     @OptionGroup var servers: ServerOptions
     @OptionGroup var output: OutputOptions

@@ -1,11 +1,11 @@
 import ArgumentParser
 import Histogram
 
-/// Compares the shim of one node with redis-server.
+/// Compares one node's RESP server with redis-server.
 struct RedisCommands: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "commands",
-        abstract: "Measures Redis commands at one node's shim and at redis-server with appendonly, fsync every second.",
+        abstract: "Measures Redis commands on one node and on redis-server with appendonly, fsync every second.",
         discussion: """
             GET finds its key, GET-MISS does not, HGETALL reads the record itself: cache hit, miss and direct. \
             PUBLISH-STORED publishes to guaranteed rooms, with Redis's plain PUBLISH beside it; it runs only when named.

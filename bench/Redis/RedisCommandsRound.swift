@@ -119,7 +119,7 @@ enum RedisWorkload: String, CaseIterable {
         }
     }
 
-    /// True if the shim has a performance target for this command.
+    /// True if the RESP server has a performance target for this command.
     var hasTarget: Bool { self != .getMiss && self != .direct && self != .publishStored }
 
     /// Writes the keys that the read commands need.

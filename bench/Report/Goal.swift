@@ -58,7 +58,7 @@ struct Goal: Codable, Equatable, Sendable {
         return [throughput, silence]
     }
 
-    /// The goals of the shim compared with redis-server. The slowest command counts.
+    /// The goals of the RESP server compared with redis-server. The slowest command counts.
     static func ofShim(_ measurements: [Measurement], depths: [Int], subscribers: Int, inFlight: Int) -> [Goal] {
         func slowest(_ depth: Int) -> (ratio: Double, scenario: String)? {
             let scenarios = RedisWorkload.allCases.filter(\.hasTarget).map { RedisCommands.scenario($0, depth) }

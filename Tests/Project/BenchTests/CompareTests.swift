@@ -286,7 +286,7 @@ struct CompareTests {
         #expect(goals.map(\.verdict) == ["not met", "not met"])
     }
 
-    @Test("the shim's targets look at the slowest command of each depth, and at Pub/Sub's CPU")
+    @Test("the RESP server's goals use the slowest command of each depth, and Pub/Sub's CPU")
     func shimGoals() {
         func lines(_ scenario: String, _ ours: Double, cpu: Double = 1) -> [bench.Measurement] {
             var lines = [

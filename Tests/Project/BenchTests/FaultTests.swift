@@ -65,7 +65,7 @@ struct FaultTests {
         #expect(count.takeovers == 2 && count.slowestTakeover == 431)
     }
 
-    @Test("ownerships are counted over nodes that answer, that do not, and that begin anew")
+    @Test("ownerships are counted over nodes that answer, that do not, and that restart")
     func ownerships() {
         var before = OwnershipCount([])
         var after = before

@@ -1,6 +1,6 @@
 import Foundation
 
-/// An authority, and certificates of a server at 127.0.0.1 and of a client, made by the `openssl` program in a
+/// A CA, and certificates for a server at 127.0.0.1 and for a client, made by the `openssl` program in a
 /// directory of their own, which goes with this.
 package final class Certificates: Sendable {
     /// `openssl` refused, or is not there.
@@ -28,7 +28,7 @@ package final class Certificates: Sendable {
 
     deinit { try? FileManager.default.removeItem(atPath: directory) }
 
-    /// A certificate of the authority and its key: `name.crt` and `name.key`.
+    /// A certificate issued by the CA, and its key: `name.crt` and `name.key`.
     package func issue(_ name: String, _ alternative: String, organizations: [String] = []) throws {
         try openssl(
             ["req", "-x509"] + Certificates.key

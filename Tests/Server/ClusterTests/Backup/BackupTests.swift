@@ -82,13 +82,13 @@ extension RealProcesses {
             SubscriptionOptions(acknowledgement: .init(cursor: name))
         }
 
-        /// What a named consumer is told before its first message, and that message's offset.
+        /// The gaps that a named consumer receives before its first message, and that message's offset.
         private static func resume(_ name: String, _ cluster: ProcessCluster) async throws -> [String] {
             let client = try await cluster.client(0, alone: true)
             var seen: [String] = []
             events: for await event in client.subscribe("kept:orders", cursor(name)) {
                 switch event {
-                // A cursor that is not known begins at the end of the room, and waits for this.
+                // An unknown cursor starts at the end of the room, and waits for this.
                 case .subscribed: _ = try await client.publish("kept:orders", Array("0".utf8))
                 case .gap(_, _, let reason): seen.append(reason)
                 case .message(let message):
@@ -191,7 +191,7 @@ extension RealProcesses {
                 try cluster.start(0)
                 try await cluster.awaitReady([0])
                 let numbers = try await Chain.numbers(cluster, 0)
-                #expect(numbers == Array(1...max(1, numbers.count)), "what a message follows is there, too")
+                #expect(numbers == Array(1...max(1, numbers.count)), "every earlier write is restored too")
                 #expect(numbers.count >= before, "\(numbers.count) of \(before)")
                 let keys = try await RedisSocket.connect(cluster.nodes[0].resp)
                 #expect(try await keys.call("AUTH", "ann", "word").text == "OK")
@@ -218,7 +218,7 @@ extension RealProcesses {
                     }
                     return true
                 }
-                #expect(isWhole, "there are three copies of everything again")
+                #expect(isWhole, "there are three replicas of everything again")
                 #expect(try await Chain.numbers(cluster, 2) == numbers)
             }
         }

@@ -90,9 +90,9 @@ extension RealProcesses {
             #expect(result.report.goals.allSatisfy { $0.measured == nil })
         }
 
-        @Test("p99 of GET and SET through the shim is under 10 ms", .thorough, .timeLimit(.minutes(5)))
+        @Test("p99 of GET and SET over RESP is under 10 ms", .thorough, .timeLimit(.minutes(5)))
         func latency() async throws {
-            // A busy machine may spoil a run, and a slow shim spoils all of them.
+            // A busy machine may spoil a run, but a slow server spoils all of them.
             var seen: [Double] = []
             for _ in 0..<10 {
                 let result = try await BenchProgram.run(

@@ -3,13 +3,13 @@ import RedisProcess
 import Testing
 
 /// How a test's nodes share their rooms: what holds over one backplane holds over the other, and over a Redis
-/// that is another cluster's shim.
+/// that is another cluster's Redis listener.
 enum RunMode: String, CaseIterable, CustomTestStringConvertible {
     case cluster, redis, shim
 
     var testDescription: String { self == .shim ? "redis, over a cluster's shim" : rawValue }
 
-    /// The modes that this machine can run. The shim takes a second cluster, so quick runs prefer redis-server.
+    /// The modes that this machine can run. `shim` needs a second cluster, so quick runs prefer redis-server.
     static var here: [RunMode] {
         RedisProcess.isInstalled ? Effort.of([.cluster, .redis], thorough: allCases) : [.cluster, .shim]
     }

@@ -9,7 +9,7 @@ import Testing
 extension RealProcesses {
     /// What Redis clients are told of nodes that came and went while the cluster ran.
     @Suite struct DiscoveryTests {
-        /// By the ports that one node names: its cluster face and its Sentinel face.
+        /// Uses the ports that one node advertises on its Redis Cluster and Sentinel listeners.
         private struct Told: Equatable {
             var slots: Set<Int>
             var shards: Set<Int>

@@ -51,7 +51,7 @@ extension RealProcesses {
                 print("hot: \(found.operations) operations/s, \(found.bytes) bytes/s, \(found.rooms)")
                 #expect(found.operations >= 20 && found.bytes > 0 && found.share >= 0.5 && !found.isKeys)
                 #expect(found.rooms.first?.name == room)
-                // Estimates are never above what was published: the partition's rate, but for sampling's chance.
+                // Estimates are never above what was published: the partition's rate, up to sampling error.
                 #expect(Double(found.rooms.first?.rate ?? 0) < 2 * Double(found.operations))
 
                 let name = cluster.nodes[owner].id

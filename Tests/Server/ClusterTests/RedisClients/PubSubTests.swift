@@ -9,7 +9,7 @@ import VencejoClient
 @testable import vencejo
 
 extension RealProcesses {
-    /// What Pub/Sub promises, over the shim of a real cluster.
+    /// The guarantees of Pub/Sub, tested against the Redis listeners of a real cluster.
     @Suite struct PubSubTests {
         /// A subscriber's payloads of one channel, as numbers.
         private func numbers(_ socket: RedisSocket, _ channel: String, _ kind: String = "message") -> [Int] {

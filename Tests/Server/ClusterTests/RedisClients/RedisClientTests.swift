@@ -10,7 +10,7 @@ import VencejoClient
 @testable import vencejo
 
 extension RealProcesses {
-    /// Redis clients, unmodified, at the shim of a real cluster.
+    /// Runs unmodified Redis clients against a real cluster.
     @Suite struct RedisClientTests {
         @Test(
             "redis-py at three nodes",
