@@ -159,7 +159,7 @@ actor NodeDrain {
 
     private func ended(_ load: Drain.Load) {
         note(
-            "\(name) is empty after \(elapsed.milliseconds) ms: \(moved) clients told to go, \(cut) cut off, "
+            "\(name) is empty after \(elapsed.milliseconds) ms: \(moved) clients asked to reconnect, \(cut) cut off, "
                 + "\(load.leaderships) leaderships left"
         )
     }

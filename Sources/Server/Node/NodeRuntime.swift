@@ -117,7 +117,7 @@ struct NodeRuntime: Sendable {
 
     private func endDoubt() {
         storage.directory.endDoubt()
-        events.append(kind: "recovery", "all copies here have caught up with their leaders")
-        logger.notice("all copies here have caught up with their leaders")
+        events.append(kind: "recovery", "all replicas here have caught up with their leaders")
+        logger.notice("all replicas here have caught up with their leaders")
     }
 }

@@ -6,7 +6,7 @@ import SimulationKit
 struct Simulate: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Runs the whole cluster in a deterministic simulation, one seed after another.",
-        discussion: "Ends with status 1 at the first seed that breaks a promise, and prints how to see it again."
+        discussion: "Exits with status 1 at the first seed that fails, and prints how to reproduce it."
     )
 
     @Option(help: "How many seeds to run.")
@@ -27,13 +27,13 @@ struct Simulate: ParsableCommand {
     @Option(help: "Plant a bug: \(PlantedBug.allCases.map(\.rawValue).joined(separator: ", ")).")
     var plant: String?
 
-    @Flag(help: "In the end, change the bytes of one replica's log.")
+    @Flag(help: "At the end, change the bytes of one replica's log.")
     var changeLog = false
 
-    @Flag(help: "Restore one node's disk from images now and then, or start a second process from a copy.")
+    @Flag(help: "Restore one node's disk from images now and then, or start a second process from a clone.")
     var restoreDisks = false
 
-    @Flag(help: "In the end, restore most or all disks from images of different moments.")
+    @Flag(help: "At the end, restore most or all disks from images of different moments.")
     var restoreMajority = false
 
     @Flag(help: "Add clients that come and go in rooms with presence.")
@@ -48,7 +48,7 @@ struct Simulate: ParsableCommand {
     @Flag(help: "Add locks that expire, and slow commands that take their time.")
     var locks = false
 
-    @Flag(help: "Go on after a failure.")
+    @Flag(help: "Continue after a failure.")
     var keepGoing = false
 
     @Flag(help: "Print each seed before it runs.")
@@ -116,7 +116,7 @@ struct Simulate: ParsableCommand {
             "\(seeds) seeds, \(failed) failed, \(virtual / 1000) virtual seconds, \(events) events, "
                 + "\(acknowledged) acknowledged publishes"
         )
-        if liveness { print("  nodes left broken: \(abandoned), with changes of members under way: \(changing)") }
+        if liveness { print("  nodes left broken: \(abandoned), with membership changes in progress: \(changing)") }
         for event in Sometimes.allCases { print("  \(event.rawValue): \(total[event])") }
         if failed > 0 { throw ExitCode(1) }
     }

@@ -101,7 +101,7 @@ package final class Simulation {
         while failures.isEmpty, let next = queue.nextTime, next <= end, let (time, event) = queue.pop() {
             now = time
             if trace.events > Simulation.mostEvents {
-                return fail("more than \(Simulation.mostEvents) events: somebody spins")
+                return fail("more than \(Simulation.mostEvents) events: probably a livelock")
             }
             switch event {
             case .call(let body):

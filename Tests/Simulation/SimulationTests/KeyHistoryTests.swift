@@ -18,7 +18,7 @@ struct KeyHistoryTests {
         return KeyHistory(key: "k", operations: operations).violation()
     }
 
-    @Test("the judge of histories finds a stale read, a lost and a doubled increment, and a lost write")
+    @Test("the history check finds a stale read, a lost and a doubled increment, and a lost write")
     func violations() {
         #expect(KeyHistoryTests.violation([(1, .set(7), 0, 10, nil), (2, .get, 20, 30, 0)]) != nil)
         #expect(KeyHistoryTests.violation([(1, .increment, 0, 10, 1), (2, .increment, 20, 30, 1)]) != nil)
@@ -49,7 +49,7 @@ struct KeyHistoryTests {
         }
     }
 
-    @Test("the judge of histories takes what some order explains")
+    @Test("the history check accepts linearizable histories")
     func explained() {
         #expect(
             KeyHistoryTests.violation([(1, .set(7), 0, 30, nil), (2, .get, 10, 20, 0), (2, .get, 21, 29, 7)]) == nil

@@ -29,7 +29,7 @@ struct SimulationTests {
         return (0..<UInt64(wanted)).map { $0 }
     }
 
-    @Test("no seed of faults loses, doubles, reorders or hides a message")
+    @Test("no fault schedule loses, duplicates, reorders or hides a message")
     func safety() async {
         let seeds = SimulationTests.seeds(30, thorough: 200)
         var seen = SometimesCounts()
@@ -52,7 +52,7 @@ struct SimulationTests {
         }
     }
 
-    @Test("a core with a quorum goes on, and ends its changes, while all the rest stays broken")
+    @Test("a core with a quorum makes progress and completes membership changes while the rest stays broken")
     func liveness() async {
         let seeds = SimulationTests.seeds(8, thorough: 35)
         var seen = SometimesCounts()
@@ -139,7 +139,7 @@ struct SimulationTests {
         #expect(seen[.slowCommand] > 0 && seen[.keyHistoryJudged] > 0)
     }
 
-    @Test("a bug that is planted is found", .thorough, arguments: PlantedBug.allCases)
+    @Test("planted bugs are found", .thorough, arguments: PlantedBug.allCases)
     func planted(bug: PlantedBug) async {
         let limit: UInt64 = 200
         var from: UInt64 = 0
@@ -151,7 +151,7 @@ struct SimulationTests {
         Issue.record("\(bug.rawValue) was not found in \(limit) seeds")
     }
 
-    @Test("a seed runs alike twice, to the last bit")
+    @Test("two runs of a seed are identical")
     func determinism() async {
         for options in [SimulationOptions(), SimulationOptions(isLiveness: true), SimulationOptions(hasPresence: true)]
         {
@@ -166,7 +166,7 @@ struct SimulationTests {
         }
     }
 
-    @Test("different seeds are different runs")
+    @Test("different seeds produce different runs")
     func variety() async {
         let results = await SimulationTests.run([1, 2, 3, 4], SimulationOptions())
         #expect(Set(results.map(\.traceHash)).count == 4)

@@ -14,10 +14,10 @@ package struct DirectoryVerdict: Sendable {
 
         package var description: String {
             switch self {
-            case .cloned: "it is a copy"
-            case .overwritten: "its files were written over"
+            case .cloned: "it is a clone"
+            case .overwritten: "its files were overwritten"
             case .declaredRestored: "the file \(DirectoryFacts.restoredFile) says so"
-            case .foundEarlier: "an earlier start has found that"
+            case .foundEarlier: "detected at an earlier start"
             }
         }
     }

@@ -17,14 +17,14 @@ package enum RecoveryRefusal: Error, Equatable, Sendable, CustomStringConvertibl
     package var description: String {
         switch self {
         case .noControlGroup:
-            "no survivor has a sound copy of the control group: restore a backup of one data directory"
-        case .foreignReport(let name, let cluster): "the report of \(name) is of another cluster, \"\(cluster)\""
-        case .notMember(let name): "\(name) is not a node of this cluster by the newest control group's log"
+            "no survivor has an intact replica of the control group: restore a backup of one data directory"
+        case .foreignReport(let name, let cluster): "the report of \(name) is from another cluster, \"\(cluster)\""
+        case .notMember(let name): "\(name) is not a node of this cluster according to the newest control log"
         case .twoReports(let name): "there are two reports of \(name)"
-        case .unknownNode(let name, let known): "\(name) is no node of this cluster: \(known.joined(separator: ", "))"
-        case .lostButReported(let name): "\(name) is said to be lost, and its disk is here"
+        case .unknownNode(let name, let known): "\(name) is not a node of this cluster: \(known.joined(separator: ", "))"
+        case .lostButReported(let name): "\(name) is listed as lost, but its disk is here"
         case .unreported(let names):
-            "\(names.joined(separator: ", ")): neither said to be lost (--lost) nor reported (--with)"
+            "\(names.joined(separator: ", ")): neither listed as lost (--lost) nor reported (--with)"
         }
     }
 }

@@ -49,7 +49,7 @@ package struct StartHistory: Sendable {
             return nil
         }
         guard let row = starts.firstIndex(where: { $0.incarnation == known.incarnation }) else {
-            return known.start > settled ? "the disk knows nothing of its start \(known.start)" : nil
+            return known.start > settled ? "the disk has no record of its start \(known.start)" : nil
         }
         guard row + 1 < starts.count, known.record > starts[row + 1].record else { return nil }
         return "its start \(known.start) had synced record \(known.record), and the log ended at "

@@ -60,14 +60,14 @@ package struct AccessExplanation: Equatable, Sendable {
         case .user(let name, let roles) where auth.knowsUsers: identity = Identity(provenUser: name, roles: roles)
         case .user(let name, _):
             identity.user = Array(name.utf8)
-            notes.append("auth.token_secret is not set here, nor another way to prove a user, so the client is a guest")
+            notes.append("auth.token_secret is not set here, nor any other authentication method, so the client is a guest")
         case .token(let token):
             let keys = try await keys(configuration)
             do throws(TokenRefusal) {
                 var claims = try keys.verify(Array(token.utf8)[...], at: WallClock.now())
                 if let subscription = claims.subscription {
                     (claims.rooms, claims.roles, claims.rights) = ([subscription], [], [])
-                    notes.append("the token is for a subscription; that of the connection may grant more")
+                    notes.append("the token is for a subscription; the connection token may grant more")
                 }
                 identity = Identity(claims)
                 let user = SettingText.quote(String(decoding: claims.user, as: UTF8.self))
@@ -87,7 +87,7 @@ package struct AccessExplanation: Equatable, Sendable {
     private static func keys(_ configuration: ClusterConfiguration) async throws -> TokenKeys {
         let live = LiveSettings(configuration)
         guard let tokens = try ClientTokens(configuration, live) else {
-            throw NodeError.tokens("there is no key for tokens: set VENCEJO_AUTH_TOKEN_SECRET as for the nodes")
+            throw NodeError.tokens("there is no token signing key: set VENCEJO_AUTH_TOKEN_SECRET as for the nodes")
         }
         var logger = Logger(label: "vencejo") { StreamLogHandler.standardError(label: $0) }
         logger.logLevel = .warning

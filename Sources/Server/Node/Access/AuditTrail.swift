@@ -21,7 +21,7 @@ struct AuditTrail: Sendable {
                     sizeMax: admin.auditSize,
                     filesMax: admin.auditFiles,
                     countsRepeats: countsRepeats
-                ) { logger.error("the audit log is not written: \($0)") }
+                ) { logger.error("cannot write the audit log: \($0)") }
             } catch {
                 throw .audit("admin.audit_log: \(error)")
             }

@@ -16,7 +16,7 @@ struct ClientCertificates: Sendable {
         self.tls = tls
         live.add(["tls.certificates", "tls.keys", "tls.client_ca", "tls.client_certificates"]) { new in
             guard !new.tls.certificates.isEmpty else {
-                throw NodeError.certificates("clients can use TLS until the node restarts")
+                throw NodeError.certificates("turning off TLS for clients requires a restart")
             }
             let context = try new.tls.makeContext()
             return { tls.use(context) }
@@ -32,9 +32,9 @@ struct ClientCertificates: Sendable {
                 let context = try live.current.tls.makeContext()
                 tls.use(context)
                 let days = context.expiry.secondsLeft / 86_400
-                logger.notice("the certificates for clients were read again", metadata: ["days.left": "\(days)"])
+                logger.notice("reloaded the certificates for clients", metadata: ["days.left": "\(days)"])
             } catch {
-                logger.error("the certificates for clients stay as they were: \(error)")
+                logger.error("keeping the previous certificates for clients: \(error)")
             }
         }
     }

@@ -24,9 +24,9 @@ final class ClientTokens: Sendable {
         keys = TokenKeys(try configuration.auth.readTokenRules(), areFetched: areFetched)
         live.add(["token_secret", "token_keys", "token_audience", "token_issuer", "token_roles"].map { "auth.\($0)" }) {
             [self] new in
-            guard new.auth.hasTokens else { throw NodeError.tokens("clients have tokens until the node restarts") }
+            guard new.auth.hasTokens else { throw NodeError.tokens("turning off tokens requires a restart") }
             guard new.auth.tokenKeys == source || !areFetched && HTTPURL(new.auth.tokenKeys) == nil else {
-                throw NodeError.tokens("auth.token_keys: the address of the keys changes when the node restarts")
+                throw NodeError.tokens("auth.token_keys: changing the URL requires a restart")
             }
             let rules = try new.auth.readTokenRules(fetched: fetched.withLock { $0 })
             return { [keys] in keys.use(rules) }
@@ -49,11 +49,11 @@ final class ClientTokens: Sendable {
         do throws(NodeError) {
             let rules = try read()
             keys.use(rules)
-            logger.notice("the keys for tokens were read again", metadata: ["keys": "\(rules.keyCount)"])
+            logger.notice("reloaded the token signing keys", metadata: ["keys": "\(rules.keyCount)"])
             ClientTokens.warn(of: rules, logger)
         } catch {
             keys.waitLonger()
-            logger.error("the keys for tokens stay as they were: \(error)")
+            logger.error("keeping the previous token signing keys: \(error)")
         }
     }
 
@@ -102,7 +102,7 @@ final class ClientTokens: Sendable {
             return true
         case .failure(let failure):
             keys.waitLonger()
-            logger.error("the keys for tokens stay as they were: auth.token_keys: \(failure)")
+            logger.error("keeping the previous token signing keys: auth.token_keys: \(failure)")
             return false
         }
     }
@@ -123,7 +123,7 @@ extension HTTPClient.Response {
         guard status == 200 else {
             let redirect =
                 location.map { ", a redirect to \(URLSecrets.hidden(in: $0).prefix(200)), which is not followed" } ?? ""
-            throw HTTPClient.Failure("the address has answered \(status)\(redirect)")
+            throw HTTPClient.Failure("the URL returned \(status)\(redirect)")
         }
         return try ClusterConfiguration.decodeText(body, from: "the answer")
     }

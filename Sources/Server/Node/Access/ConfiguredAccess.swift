@@ -49,7 +49,7 @@ struct ConfiguredAccess {
         case .allowed(.byDefault): .allowed("auth.default_access", byDefault)
         case .denied(.anonymousSubscribe), .denied(.anonymousPublish):
             .denied(guests, "it is false, and the client is a guest")
-        case .denied(.personalRoom): .denied("room", "it belongs to whom its name lists after the #")
+        case .denied(.personalRoom): .denied("room", "it belongs to the users listed after the #")
         case .denied(.privateRoom): .denied("room", "its name begins with $, so a token must grant this")
         case .denied where roles.isEmpty: .denied("auth.default_access", byDefault)
         case .denied: .denied(key, "the client has none of the roles \(list)")

@@ -247,8 +247,8 @@ final class NodeRecords: @unchecked Sendable {
             if row.deadline <= now {
                 let reason =
                     runtime.broker.featureLevel < FeatureLevel.clusterRecords
-                    ? "the cluster is not at feature level 2: it has no majority, or nodes need a newer program"
-                    : "no majority has confirmed the change: look whether it was made, then try again"
+                    ? "the cluster is not at feature level 2: it has no majority, or nodes need a newer version"
+                    : "no majority has confirmed the change: check whether it was applied, then try again"
                 end(number, .failed(reason))
             } else if row.requested == nil {
                 request(number, by: runtime)
@@ -264,7 +264,7 @@ final class NodeRecords: @unchecked Sendable {
         // level right after its first election, so the next ticks try again.
         guard runtime.broker.featureLevel >= FeatureLevel.clusterRecords else { return }
         guard known.accepts(change) else {
-            return end(number, .failed("there is no room for so much: remove users, or rules of users"))
+            return end(number, .failed("the cluster's records are full: remove users or ACL rules"))
         }
         pending[number]?.requested = known.revision
         runtime.requestControl(.write(change)) { [self] reply in

@@ -84,8 +84,8 @@ final class AdminRelay: @unchecked Sendable {
         case .success(let found): peer = found
         case .failure(let obstacle): return refuse(obstacle.status, "\(own) \(obstacle.reason)")
         }
-        guard request.fits else { return refuse(413, "the request is too long to be passed on") }
-        guard waiting.count < AdminRelay.most else { return refuse(503, "too many requests for other nodes at once") }
+        guard request.fits else { return refuse(413, "the request is too long to forward") }
+        guard waiting.count < AdminRelay.most else { return refuse(503, "too many concurrent requests to other nodes") }
         let token = nextToken
         nextToken += 1
         let alarm = loop.scheduleTask(in: .nanoseconds(Int64(timeout.nanoseconds))) { [self] in
@@ -115,7 +115,7 @@ final class AdminRelay: @unchecked Sendable {
         }
         guard isLinked(peer) else { return .failure(Obstacle(status: 502, reason: "has no link to \(name)")) }
         guard max(list.featureLevel, level(peer) ?? 0) >= AdminRelay.featureLevel else {
-            let reason = "cannot pass it on, as the program of \(name) is too old: run the command on its machine"
+            let reason = "cannot forward the request, as the version of \(name) is too old: run the command on its machine"
             return .failure(Obstacle(status: 502, reason: reason))
         }
         return .success(peer)
@@ -130,7 +130,7 @@ final class AdminRelay: @unchecked Sendable {
     /// A link was lost, and with it all requests and answers on it.
     func lost(_ peer: NodeID) {
         for (token, waiter) in waiting where waiter.peer == peer {
-            end(token) { "the link from \(own) to \($0) was lost: it may have done it" }
+            end(token) { "the link from \(own) to \($0) was lost: the request may have been executed" }
         }
     }
 
@@ -153,14 +153,14 @@ final class AdminRelay: @unchecked Sendable {
 
     private func answer(_ request: AdminRequest, _ done: @escaping @Sendable (AdminReply) -> Void) {
         guard let dispatcher, answering < AdminRelay.most else {
-            let reason = self.dispatcher == nil ? "the node is starting" : "too many requests of other nodes at once"
+            let reason = self.dispatcher == nil ? "the node is starting" : "too many concurrent requests from other nodes"
             return done(AdminReply(refusing: 503, reason, by: own))
         }
         answering += 1
         Task {
             var reply = await dispatcher.answerHere(request)
             if reply.body.count > AdminReply.bodyLimit {
-                reply = AdminReply(refusing: 502, "the answer is too long to be passed on: ask there", by: reply.node)
+                reply = AdminReply(refusing: 502, "the answer is too long to forward: query that node directly", by: reply.node)
             }
             loop.execute { [reply] in
                 self.answering -= 1

@@ -58,7 +58,7 @@ struct NodeControl: Sendable {
     private func dataAtRisk() async -> String? {
         let partitions = await report.ownerless().map { "\($0)" }.joined(separator: ", ")
         guard !partitions.isEmpty else { return nil }
-        return "no owner is in reach for \(partitions), which may need the data of this node: wait until there is one. "
+        return "no owner is reachable for \(partitions), which may need the data of this node: wait until there is one. "
             + "If the disks of a majority are lost, see vencejo recover --help"
     }
 

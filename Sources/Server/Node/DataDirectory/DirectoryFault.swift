@@ -27,7 +27,7 @@ enum DirectoryFault: Equatable, Sendable {
         switch self {
         case .missing: "was deleted or unmounted"
         case .replaced: "was replaced by another one"
-        case .overwritten: "was written over with other files"
+        case .overwritten: "was overwritten with other files"
         case .readOnly: "is read-only"
         case .unreadable(let failure): "is unreadable (\(failure))"
         }
@@ -40,7 +40,7 @@ enum DirectoryFault: Equatable, Sendable {
                 + "while most other nodes have theirs. If the data of all nodes are lost, `vencejo restore` brings "
                 + "back a backup"
         case .replaced, .overwritten:
-            "Keep the directory, and start the node again when the copying is over: it catches up with the others"
+            "Keep the directory, and start the node again when copying has finished: it catches up with the others"
         case .readOnly:
             "Keep the directory. Look for disk errors in the kernel's log, mount it writable and start the node again"
         case .unreadable: "Keep the directory. Repair its mount or its permissions, and start the node again"

@@ -33,7 +33,7 @@ final class NodeDirectory: Sendable {
     /// Nil unless the file system hides whether the directory is a clone.
     var warning: String? {
         guard record.lock.time == 0 else { return nil }
-        return "the file system of \(path) reports no birth times, so the node cannot tell a copy from the original: "
+        return "the file system of \(path) reports no birth times, so the node cannot tell a clone from the original: "
             + "after restoring the directory, create the file \(DirectoryFacts.restoredFile) in it"
     }
 

@@ -188,23 +188,23 @@ package enum NodeError: Error, CustomStringConvertible {
         case .unfinishedRestore(let directory):
             "\(directory) has part of a backup, because `vencejo restore` was interrupted: wipe it and restore again"
         case .featureLevel(let cluster, let program):
-            "its cluster has agreed on feature level \(cluster), and this program supports \(program): what is on the "
-                + "disk may be unreadable to it. Start a newer program"
+            "its cluster has agreed on feature level \(cluster), and this binary supports \(program): what is on the "
+                + "disk may be unreadable to it. Start a newer version"
         case .shortLog(let group, let entry):
             "the log of \(group) has no entry \(entry), which it should have: see `vencejo log check`"
         case .listen(let what, let host, let port, let reason):
             "cannot listen for \(what) on \(host):\(port): \(reason)"
         case .meshTLS(let key, let path, let reason): "mesh.\(key) = \"\(path)\": \(reason)"
         case .meshTLSMode:
-            "mesh.tls_certificate: links begin to speak TLS, and end to, when all nodes are stopped and started again"
+            "mesh.tls_certificate: to turn mesh TLS on or off, stop all nodes and then start them again"
         case .tokens(let reason), .certificates(let reason), .audit(let reason): reason
         case .takenOver(let evidence, let key):
             "it is configured for Redis mode, but \(evidence) says that a cluster has taken over the rooms, and would "
                 + "never get this node's messages. Set cluster.backplane = \"cluster\", and remove REDIS_ENABLED and "
-                + "VENCEJO_CLUSTER_BACKPLANE from the environment. To give up the cluster and return to Redis, stop "
+                + "VENCEJO_CLUSTER_BACKPLANE from the environment. To abandon the cluster and return to Redis, stop "
                 + "all nodes, move their data directories away and delete the key \(key)"
         case .withoutRedis:
-            "cluster.backplane = \"redis\" (or REDIS_ENABLED) needs the Redis adapter, and this program was built "
+            "cluster.backplane = \"redis\" (or REDIS_ENABLED) needs the Redis adapter, and this binary was built "
                 + "without it (VENCEJO_WITHOUT_REDIS)"
         }
     }
@@ -216,11 +216,11 @@ extension NodeError {
         guard let error = error as? IOError else { return "\(error)" }
         switch error.errnoCode {
         case EADDRINUSE:
-            return "another process has the port: stop it, or give the node another one in cluster.toml"
+            return "another process is using the port: stop it, or give the node another one in cluster.toml"
         case EADDRNOTAVAIL:
-            return "this machine has no such address: name one that it has, by bind (by admin.host for the admin port)"
+            return "this machine has no such address: set bind (admin.host for the admin port) to a local address"
         case EACCES:
-            return "ports below 1024 are for root, and for programs with CAP_NET_BIND_SERVICE"
+            return "ports below 1024 require root or CAP_NET_BIND_SERVICE"
         default: return String(cString: strerror(error.errnoCode))
         }
     }

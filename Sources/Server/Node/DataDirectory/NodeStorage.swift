@@ -47,7 +47,7 @@ struct NodeStorage: Sendable {
         var (store, recovery) = try NodeStorage.openLog(setup)
         if try NodeStorage.isUnused(setup, store, recovery) {
             setup.logger.notice(
-                "this node has only run alone and stored nothing: it begins anew with the other nodes of the file",
+                "this node has only run alone and stored nothing: it starts over with the other configured nodes",
                 metadata: ["directory": "\(setup.own.dataDirectory)"]
             )
             try store.writeMeta(NodeStorage.unused, [1])
@@ -135,7 +135,7 @@ struct NodeStorage: Sendable {
         records = setup.showsBackup ? ClusterRecords() : try NodeStorage.records(in: store)
         agreed = try NodeStorage.agreed(in: store)
         let hold = HeldLog.load(from: store, setup.configuration)
-        writer = LogWriter(store: store, onFlush: onFlush) { logger.endProcess("the log cannot go on: \($0)") }
+        writer = LogWriter(store: store, onFlush: onFlush) { logger.endProcess("fatal log error: \($0)") }
         directory = NodeDirectory(verdict, path: setup.own.dataDirectory, writer, logger)
         heldLog = HeldLog(hold, setup.configuration, writer, setup.logger)
         marks = NodeWatermarks(start, directory: path, writer, logger)
@@ -169,7 +169,7 @@ struct NodeStorage: Sendable {
         if try store.readMeta(file) != nil { return true }
         guard recovery.report.isIncomplete || (hasRunBefore && recovery.report.files == 0) else { return false }
         try store.writeMeta(file, [1])
-        logger.error("records of the log are lost: replicas that are not on this disk wait for their leaders' copies")
+        logger.error("log records were lost: replicas missing from this disk wait for repair by their leaders")
         return true
     }
 

@@ -88,7 +88,7 @@ final class DiskWatch: Sendable {
         if (1..<DiskWatch.failedLooksMax).contains(failedLooks) { return logger.warning("\(text): trying again") }
         state.withLock { $0.gone = (now, fault) }
         hasGone.store(true, ordering: .relaxed)
-        events.append(kind: "disk", "\(text): this node hands over and ends")
+        events.append(kind: "disk", "\(text): this node hands over and exits")
         logger.critical("\(text): nothing is acknowledged here any more, and others take over")
     }
 
@@ -112,14 +112,14 @@ final class DiskWatch: Sendable {
     private func tell(_ condition: DiskCondition) {
         let free = free
         if condition == .full {
-            events.append(kind: "disk", "no room for guaranteed messages here, \(free) bytes are free: others own them")
+            events.append(kind: "disk", "no disk space for guaranteed messages here, \(free) bytes are free: others own them")
             logger.error(
-                "the disk has no room for guaranteed messages: other nodes take this one's partitions",
+                "the disk has no space for guaranteed messages: other nodes take this one's partitions",
                 metadata: ["free.bytes": "\(free)", "advice": "free space in \(directory), or lower log.min_free_disk"]
             )
         } else {
-            events.append(kind: "disk", "there is room for guaranteed messages again, \(free) bytes are free")
-            logger.notice("the disk has room again", metadata: ["free.bytes": "\(free)"])
+            events.append(kind: "disk", "there is space for guaranteed messages again, \(free) bytes are free")
+            logger.notice("the disk has space again", metadata: ["free.bytes": "\(free)"])
         }
     }
 

@@ -95,7 +95,7 @@ struct QuotaLedger: Sendable {
 
     mutating func disconnect(_ keys: [QuotaKey]) {
         for key in keys {
-            guard let count = own[key] else { preconditionFailure("a connection ends that was not counted") }
+            guard let count = own[key] else { preconditionFailure("an uncounted connection was closed") }
             own[key] = count > 1 ? count - 1 : nil
             noteChange(of: key)
         }

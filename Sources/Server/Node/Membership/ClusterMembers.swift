@@ -124,7 +124,7 @@ final class ClusterMembers: @unchecked Sendable {
         list.nodes.removeAll { $0.id == own }
         writer.writeMeta(MemberList.file, list.encoded) { [onLeft, logger] result in
             if case .failure(let error) = result {
-                logger.error("that this node has left was not saved", metadata: ["reason": "\(error)"])
+                logger.error("cannot record that this node has left", metadata: ["reason": "\(error)"])
             }
             onLeft()
         }

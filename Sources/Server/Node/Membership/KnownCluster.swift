@@ -68,7 +68,7 @@ struct KnownCluster: Sendable {
 
     /// If all nodes have such logs, none can lead, and the operator has to know why.
     private static let mixed =
-        ". Its log has holes, so it needs a node with a whole one. If an image was copied over newer files, stop the "
+        ". Its log has holes, so it needs a node with an intact one. If an image was copied over newer files, stop the "
         + "node, empty the directory and restore it again"
 
     /// The nodes that formed the cluster. A node that is no longer in the configuration is described by what was last

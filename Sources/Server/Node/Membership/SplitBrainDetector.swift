@@ -30,7 +30,7 @@ struct SplitBrainDetector: Sendable {
     /// What is wrong, and what to do. Nil if there are no such nodes.
     static func problem(_ names: [String], own: String) -> String? {
         guard !names.isEmpty else { return nil }
-        return "\(own) and \(names.joined(separator: ", ")) run as different clusters: stop the nodes whose data you "
+        return "\(own) and \(names.joined(separator: ", ")) run as different clusters (split brain): stop the nodes whose data you "
             + "do not need, remove their data directories, and start them with --join HOST:GOSSIP_PORT"
     }
 }

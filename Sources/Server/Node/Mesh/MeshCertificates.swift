@@ -43,9 +43,9 @@ final class MeshCertificates: Sendable {
                 guard let context = try live.current.mesh.makeTLS() else { return }
                 use(context)
                 let days = context.expiry.secondsLeft / 86_400
-                logger.notice("the certificate for other nodes was read again", metadata: ["days.left": "\(days)"])
+                logger.notice("reloaded the mesh certificate", metadata: ["days.left": "\(days)"])
             } catch {
-                logger.error("the certificate for other nodes stays as it was: \(error)")
+                logger.error("keeping the previous mesh certificate: \(error)")
             }
         }
     }

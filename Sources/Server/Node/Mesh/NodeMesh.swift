@@ -147,15 +147,15 @@ struct NodeMesh: Sendable {
         _ storage: NodeStorage
     ) -> String {
         switch search.introduction.standing {
-        case .member: return "the node waits a moment for what the others know about it"
+        case .member: return "the node waits briefly for its peers to verify its disk"
         case .founding, .joining, .unknown: return "a new cluster forms when all its nodes have met"
         case .copy: break
         }
         var sentences = ["the data directory was moved: the node takes part when it has met a majority of the members"]
         if !storage.directory.isMoved {
             sentences = [
-                "the data directory is a copy, or was restored: the node takes part when all members have confirmed "
-                    + "that its original does not run",
+                "the data directory was cloned or restored: the node takes part when all members have confirmed "
+                    + "that its original is not running",
                 storage.directory.record.isUnconfirmed
                     ? search.loss ?? "It may be outdated"
                     : "If you have moved it, run `vencejo adopt --node \(own) --original-is-off` on its machine",
@@ -163,7 +163,7 @@ struct NodeMesh: Sendable {
             ]
         }
         if case let unknown = names.filter({ !storage.addresses.canDial($0) }), !unknown.isEmpty {
-            sentences.append("A copy dials only the addresses in its file: add \(unknown.joined(separator: ", "))")
+            sentences.append("A clone dials only configured addresses: add \(unknown.joined(separator: ", "))")
         }
         return sentences.joined(separator: ". ")
     }

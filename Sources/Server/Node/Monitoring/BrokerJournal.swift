@@ -60,17 +60,17 @@ struct BrokerJournal: Sendable {
             events.append(kind: "damage", "\(group) is damaged here and waits for repair by its leader")
             logger.error("replica damaged", metadata: ["group": "\(group)"])
         case .replicaOutvoted(let group, let node):
-            let text = "the copy of \(group) on \(label(node)) differs from the others, which replace it"
+            let text = "the replica of \(group) on \(label(node)) differs from the others, which replace it"
             events.append(kind: "damage", text)
             logger.error("\(text)")
         case .replicasDiffer(let group, let nodes):
             let names = nodes.map(members.name(of:)).sorted().joined(separator: " and ")
-            let text = "the copies of \(group) on \(names) differ, and no majority says which is right"
+            let text = "the replicas of \(group) on \(names) differ, and no majority says which is right"
             events.append(kind: "damage", text)
             logger.error("\(text)")
         case .replicaRemains(let group):
-            events.append(kind: "placement", "\(group) was removed here before, but for its vote: its leader is asked")
-            logger.info("rest of a removed replica", metadata: ["group": "\(group)"])
+            events.append(kind: "placement", "\(group) was removed here earlier, except for its vote: checking with its leader")
+            logger.info("remnant of a removed replica", metadata: ["group": "\(group)"])
         case .replicaAdded(let group):
             events.append(kind: "placement", "\(group) is new here and waits for its leader's snapshot")
             logger.info("replica added", metadata: ["group": "\(group)"])
@@ -103,7 +103,7 @@ struct BrokerJournal: Sendable {
             logger.notice("\(text)")
         case .leadershipMoved(let move):
             let (from, to) = (members.name(of: move.from), members.name(of: move.to))
-            let text = "\(move.partition) goes from \(from) to \(to), to level the load"
+            let text = "\(move.partition) goes from \(from) to \(to), to balance the load"
             events.append(kind: "load", text)
             logger.notice("\(text)")
         case .recovered(let recovery, let lost):
@@ -111,14 +111,14 @@ struct BrokerJournal: Sendable {
             events.append(
                 kind: "recovery",
                 "the cluster was recovered from the loss of a majority: \(lost.sorted().joined(separator: ", ")) "
-                    + "given up, \(partitions.isEmpty ? "no partition" : partitions) may miss something",
+                    + "removed by force, \(partitions.isEmpty ? "no partition" : partitions) may have lost data",
                 at: recovery.time
             )
             logger.notice("recovered from the loss of a majority", metadata: ["lost": "\(lost)"])
         case .endsMayBeMissing(let partitions):
             let names = BrokerJournal.ranges(partitions.map { Int($0.rawValue) }.sorted())
             let text =
-                "\(names): the copies were restored or lost their power, and go on from the most complete one. "
+                "\(names): the replicas were restored or lost power, and continue from the most complete one. "
                 + "What was acknowledged last may be missing"
             events.append(kind: "recovery", text)
             logger.error("\(text)")
@@ -128,7 +128,7 @@ struct BrokerJournal: Sendable {
                 case .nameIsTaken: "which is up: give it another name"
                 case .featureLevel(let level, let cluster):
                     "and supports feature level \(level), but the cluster has agreed on \(cluster): it needs a "
-                        + "newer program"
+                        + "newer version"
                 }
             events.append(kind: "member", "\(node) asks to join as \(name), \(reason)")
             logger.error("\(node) asks to join as \(name), \(reason)")
@@ -137,8 +137,8 @@ struct BrokerJournal: Sendable {
             events.append(kind: "clock", text)
             logger.warning("\(text)", metadata: ["advice": "is a time service (chrony, systemd-timesyncd) running?"])
         case .clockRight:
-            events.append(kind: "clock", "this node's clock is right again")
-            logger.notice("this node's clock is right again")
+            events.append(kind: "clock", "this node's clock is correct again")
+            logger.notice("this node's clock is correct again")
         }
     }
 

@@ -81,7 +81,7 @@ package struct NodeReport: NodeReporting {
 
     /// New clients would get status 503, so load balancers are told that the node is not ready. The node itself is
     /// healthy, and its status says so.
-    static let full = HealthReport.unhealthy("the node is at its limit of connections")
+    static let full = HealthReport.unhealthy("the node is at its connection limit")
 
     /// The partitions that no reachable node currently claims to own.
     func ownerless() async -> [PartitionID] {
@@ -93,7 +93,7 @@ package struct NodeReport: NodeReporting {
         let verdicts = shards.map(\.readiness)
         if verdicts.contains(.unplaced) { return .unhealthy(unplaced) }
         for case .cutOff(let reached, let members) in verdicts {
-            return .unhealthy("the node reaches \(reached) of \(members) members of the cluster, which is no majority")
+            return .unhealthy("the node reaches \(reached) of \(members) members of the cluster, which is not a majority")
         }
         var replaying = 0
         for case .replaying(let partitions) in verdicts { replaying += partitions }
@@ -102,7 +102,7 @@ package struct NodeReport: NodeReporting {
             return .unhealthy("the node refuses publishes: its backlog is full, and other nodes do not answer it")
         }
         guard verdicts.contains(.starting) else { return .healthy }
-        return .unhealthy("the node is starting: \(ownerless(shards) ?? "some partitions had no owner in reach")")
+        return .unhealthy("the node is starting: \(ownerless(shards) ?? "some partitions had no reachable owner")")
     }
 
     private static let unplaced = "the placement of partitions is not known yet"
@@ -110,7 +110,7 @@ package struct NodeReport: NodeReporting {
     private static func ownerless(_ shards: [BrokerStatus]) -> String? {
         let partitions = shards.flatMap(\.partitions)
         let count = partitions.count { $0.owner == nil }
-        return count == 0 ? nil : "\(count) of \(partitions.count) partitions have no owner in reach"
+        return count == 0 ? nil : "\(count) of \(partitions.count) partitions have no reachable owner"
     }
 
     /// Cluster-wide problems. They do not affect readiness, because no other node would serve clients better.
@@ -123,9 +123,9 @@ package struct NodeReport: NodeReporting {
         if full > 0 { problems.append("the disks of all nodes that keep \(full) partitions are full") }
         let differing = shards.flatMap(\.openDifferences)
         if !differing.isEmpty {
-            problems.append("the copies of \(differing.map(\.description).joined(separator: ", ")) differ")
+            problems.append("the replicas of \(differing.map(\.description).joined(separator: ", ")) differ")
         }
-        if let missing, missing > 0 { problems.append("\(missing) \(missing == 1 ? "copy" : "copies") to go") }
+        if let missing, missing > 0 { problems.append("\(missing) \(missing == 1 ? "replica" : "replicas") to go") }
         return StatusReport.Health(
             problems,
             missingCopies: missing,

@@ -57,8 +57,8 @@ package enum NodeWarnings {
             ),
             warning(
                 mesh,
-                "the certificate for other nodes (mesh.tls_certificate), or an authority above it (mesh.tls_ca),",
-                "renew it on all nodes; links that break after that are not made again (docs/operations/tls.md)"
+                "the certificate for other nodes (mesh.tls_certificate), or one of its CAs (mesh.tls_ca),",
+                "renew it on all nodes; links that break after that cannot reconnect (docs/operations/tls.md)"
             ),
         ].compactMap { $0 }
     }

@@ -38,11 +38,10 @@ struct RESPListeners: Sendable {
                     }
                 )
             } catch let error as IOError where error.errnoCode == EADDRINUSE && configuration.isRedisOff {
-                // The port most likely belongs to the Redis that the node uses at other times, and nobody has asked for
-                // another one.
+                // The port is the default, and most likely belongs to the Redis server that this node uses in Redis mode.
                 setup.logger.warning(
-                    "nothing serves \(what) here, because another process has port \(port)",
-                    metadata: ["advice": "resp_port = 0 says that this is right"]
+                    "nothing serves \(what) here, because another process is using port \(port)",
+                    metadata: ["advice": "set resp_port = 0 if this is intended"]
                 )
             } catch {
                 await all.stop()

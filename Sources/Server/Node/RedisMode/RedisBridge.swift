@@ -269,7 +269,7 @@ final class RedisBridge: Sendable {
             logger.info("circuit breaker", metadata: ["state": "\(state.rawValue)"])
         case .unplaced(let room):
             logger.warning(
-                "a message on the channel of a guaranteed room is not delivered: it has no place in the room's stream",
+                "a message on the channel of a guaranteed room is not delivered: it has no position in the room's stream",
                 metadata: ["room": "\(room)", "advice": "publish through a node, or make the room's class best_effort"]
             )
         case .refused(let reason):
@@ -282,15 +282,15 @@ final class RedisBridge: Sendable {
                 metadata: ["maxmemory-policy": "\(policy)", "advice": "CONFIG SET maxmemory-policy noeviction"]
             )
         case .roomReset(let room):
-            events.append(kind: "redis", "the stream of \(room) began anew")
-            logger.warning("a room's stream began anew: positions in it are void", metadata: ["room": "\(room)"])
+            events.append(kind: "redis", "the stream of \(room) was reset")
+            logger.warning("a room's stream was reset: earlier positions are invalid", metadata: ["room": "\(room)"])
         case .foreignPeer(let peer):
-            events.append(kind: "redis", "\(peer) answers, and is not registered in this Redis")
+            events.append(kind: "redis", "\(peer) responds but is not registered in this Redis")
             logger.warning("\(foreignPeerWarning(peer))")
         }
     }
 
     static func foreignPeerWarning(_ peer: String) -> String {
-        "\(peer) answers, and is not registered in this node's Redis: it uses another one, or cannot reach this one"
+        "\(peer) responds but is not registered in this node's Redis: it uses another one, or cannot reach this one"
     }
 }

@@ -113,7 +113,7 @@ private final class StreamReceiver: EventReceiver {
     }
 
     func send(_ events: [ForwardedEvent], _ done: @escaping (String?) -> Void) {
-        guard let session = broker.hub.openSession() else { return done("the node has no room for another session") }
+        guard let session = broker.hub.openSession() else { return done("the node has reached its session limit") }
         waiting[session] = done
         let commands = events.map { event in
             let words = ["MAXLEN", "~", "\(length)", "\(event.timestamp)-\(event.offset)", "event"]
@@ -138,7 +138,7 @@ private final class StreamReceiver: EventReceiver {
     }
 
     private static func failure(in result: Result<KeyOutcome, RequestError>) -> String? {
-        guard case .success(.replied(let bytes)) = result else { return "the keys take no writes: \(result)" }
+        guard case .success(.replied(let bytes)) = result else { return "Redis keys cannot be written: \(result)" }
         var (parser, position) = (RESPReplyParser(), 0)
         let reply = bytes.withUnsafeBytes { try? parser.next($0, from: &position) }
         let errors = (reply?.elements ?? reply.map { [$0] } ?? []).compactMap(\.errorText)

@@ -347,14 +347,14 @@ final class ShardRuntime: @unchecked Sendable {
                     metadata: ["error": "\(error)", "advice": "free space in the data directory"]
                 )
             case .stopped: return
-            default: node.logger.endProcess("the log cannot go on: \(error)")
+            default: node.logger.endProcess("fatal log error: \(error)")
             }
             return
         }
         // Writes to a lost directory are not durable.
         guard !node.disk.isGone else { return }
         if let released = appends.succeeded(ticket) { broker.onDurable(ticket: released) }
-        if wasBlocked, !appends.isBlocked { node.logger.notice("the log is written again") }
+        if wasBlocked, !appends.isBlocked { node.logger.notice("the log is writable again") }
     }
 
     private func retryDisk(_ now: Instant) {

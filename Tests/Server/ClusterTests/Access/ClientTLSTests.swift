@@ -122,7 +122,7 @@ extension RealProcesses {
                 }
                 try renew("crt")
                 let isRefused = try await eventually(within: 30) {
-                    cluster.log(0).contains { $0.contains("the certificates for clients stay as they were") }
+                    cluster.log(0).contains { $0.contains("keeping the previous certificates for clients") }
                 }
                 #expect(isRefused, "\(cluster.log(0).suffix(3))")
                 #expect(try await subject(cluster.nodes[0].gateway, host: "other.example").contains("other"))

@@ -83,7 +83,7 @@ extension RealProcesses {
                     #expect(try isAccepted(first))
                     try write(["new": secrets["new"]!], to: keys)
                     #expect(try await eventually(within: 30) { try !isAccepted(first) })
-                    #expect(try await hasLogged("the certificates for clients were read again"))
+                    #expect(try await hasLogged("reloaded the certificates for clients"))
 
                     let change = ["ACL", "SETUSER", "shop", ">second", "<first"]
                     #expect(try await operatorsClient.pipeline([change])[0] == .simple("OK"))

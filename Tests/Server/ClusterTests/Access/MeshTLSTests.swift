@@ -119,7 +119,7 @@ extension RealProcesses {
                 #expect(metrics.contains("mesh_certificate_seconds_left{node=\"n1\"} 1"), "two days")
                 try certificates.issue("node", "subjectAltName=DNS:two")
                 let isRead = try await eventually(within: 30) {
-                    cluster.log(0).contains { $0.contains("the certificate for other nodes was read again") }
+                    cluster.log(0).contains { $0.contains("reloaded the mesh certificate") }
                 }
                 #expect(isRead, "\(cluster.log(0).suffix(3))")
             }

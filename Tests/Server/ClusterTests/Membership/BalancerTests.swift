@@ -25,7 +25,7 @@ extension RealProcesses {
                 let first = try PlainSocket.connect(port, "/ws")
                 let second = try PlainSocket.connect(port, "/ws")
                 #expect(first.status == 101 && second.status == 101)
-                #expect(await cluster.admin(0).unreadiness()?.contains("limit of connections") == true)
+                #expect(await cluster.admin(0).unreadiness()?.contains("connection limit") == true)
                 #expect(try PlainSocket.connect(port, "/connection/websocket").status == 503)
                 #expect(try await cluster.status(0).ready)
                 second.close()

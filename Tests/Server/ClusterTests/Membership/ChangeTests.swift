@@ -66,7 +66,7 @@ extension RealProcesses {
                 for index in [1, 2] { try Self.restore(cluster, index, from: "image\(index)") }
                 for index in [1, 2] { try cluster.start(index) }
                 let isWaiting = try await eventually(within: 30) {
-                    cluster.log(1).contains { $0.contains("waiting.for=n1") && $0.contains("is a copy") }
+                    cluster.log(1).contains { $0.contains("waiting.for=n1") && $0.contains("was cloned") }
                 }
                 #expect(isWaiting)
                 try cluster.start(0)

@@ -382,8 +382,8 @@ extension StatusReport {
             }
         }
         #expect(find("n1") == "1")
-        #expect(find("n2").hasPrefix("502 cannot pass it on"), "an older program")
-        #expect(find("n3").hasPrefix("502 cannot pass it on"), "nothing is known of it")
+        #expect(find("n2").hasPrefix("502 cannot forward the request"), "an older program")
+        #expect(find("n3").hasPrefix("502 cannot forward the request"), "nothing is known of it")
         #expect(find("n4") == "502 has no link to n4")
         #expect(find("n5") == "404 knows no node n5, only n1, n2, n3, n4")
         list.featureLevel = 2

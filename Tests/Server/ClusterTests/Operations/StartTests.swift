@@ -53,7 +53,7 @@ extension RealProcesses {
                 let configuration = try ClusterConfiguration.load(path: cluster.configurationPath, environment: [:])
                 let (port, use) = taken.port(of: node)
                 let other = try listen(on: port)
-                let reason = "another process has the port: stop it, or give the node another one in cluster.toml"
+                let reason = "another process is using the port: stop it, or give the node another one in cluster.toml"
                 await #expect {
                     try await run(configuration)
                 } throws: {

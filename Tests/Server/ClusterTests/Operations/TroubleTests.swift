@@ -104,8 +104,8 @@ extension RealProcesses {
             try await ProcessCluster.run(oneNode("[auth]\ntoken_keys = \"http://127.0.0.1:\(issuer.port)/\"")) {
                 cluster in
                 try await cluster.startAndAwaitReady()
-                #expect(try await hasLogged(cluster, "the keys for tokens"))
-                #expect(cluster.log(0).first { $0.contains("the keys for tokens") }?.contains("were read") == true)
+                #expect(try await hasLogged(cluster, "token signing keys"))
+                #expect(cluster.log(0).first { $0.contains("token signing keys") }?.contains("reloaded") == true)
             }
         }
 

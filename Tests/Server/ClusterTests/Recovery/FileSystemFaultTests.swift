@@ -82,7 +82,7 @@ extension RealProcesses {
                 await cluster.stop(0)
                 _ = try await Executable.run("/bin/cp", ["-r", cluster.image(0) + "/.", cluster.nodes[0].data])
                 try await cluster.startAndAwaitReady()
-                #expect(try await cluster.hasEvent("its files were written over", at: [0]))
+                #expect(try await cluster.hasEvent("its files were overwritten", at: [0]))
             }
         }
 

@@ -21,7 +21,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "a cluster whose files are all written over with older ones begins new epochs, and says so",
+            "a cluster whose files are all overwritten with older ones begins new epochs, and says so",
             .timeLimit(.minutes(2))
         )
         func files() async throws {
@@ -36,13 +36,13 @@ extension RealProcesses {
                 await cluster.kill(1)
                 try await cluster.restore(2, .overwritten)
                 #expect(await cluster.child(2)?.wait() == .code(70))
-                #expect(cluster.log(2).contains { $0.contains("was written over") })
+                #expect(cluster.log(2).contains { $0.contains("was overwritten") })
                 try await cluster.restore(0, .synced)
                 try await cluster.restore(1, .overwritten)
                 try await cluster.startAndAwaitReady()
                 let next = try await Self.publish(cluster)
                 #expect(next.offset == 4 && next.epoch != lost.epoch)
-                for index in 0...2 { #expect(try await cluster.hasEvent("its files were written over", at: [index])) }
+                for index in 0...2 { #expect(try await cluster.hasEvent("its files were overwritten", at: [index])) }
                 #expect(try await eventually(within: 10) { try await cluster.hasEvent("may be missing") })
             }
         }

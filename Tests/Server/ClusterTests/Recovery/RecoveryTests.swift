@@ -83,7 +83,7 @@ extension RealProcesses {
                 #expect(dry.exit == .code(0) && dry.text.contains("Nothing was done"), "\(dry)")
                 #expect(dry.text.contains("continues on n1"), "\(dry)")
                 let one = try await Self.recover(cluster, 0, "--lost", "n2", "--accept-data-loss")
-                #expect(one.exit == .code(1) && one.text.contains("n3: neither said to be lost"), "\(one)")
+                #expect(one.exit == .code(1) && one.text.contains("n3: neither listed as lost"), "\(one)")
                 let unasked = try await Self.recover(cluster, 0, "--lost", "n2,n3")
                 #expect(unasked.exit == .code(1) && unasked.text.contains("--accept-data-loss"), "\(unasked)")
                 let done = try await Self.recover(cluster, 0, "--lost", "n2,n3", "--accept-data-loss")
@@ -118,7 +118,7 @@ extension RealProcesses {
                     "events", "--config", cluster.configurationPath, "--last", "1000",
                 ])
                 let said = events.lines.first { $0.contains("  recovery  ") } ?? ""
-                #expect(said.contains("n2, n3 given up") && said.contains("p0-p8"), "\(said)")
+                #expect(said.contains("n2, n3 removed by force") && said.contains("p0-p8"), "\(said)")
 
                 // A disk of the past.
                 try FileManager.default.moveItem(atPath: old, toPath: cluster.nodes[1].data)

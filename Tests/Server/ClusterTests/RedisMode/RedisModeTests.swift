@@ -574,7 +574,7 @@ extension RealProcesses {
                 try redis.start()
                 try cluster.start(0, environment: ["REDIS_ENABLED": "false"])
                 try await cluster.awaitReady()
-                #expect(cluster.log(0).contains { $0.contains("another process has port \(redis.port)") })
+                #expect(cluster.log(0).contains { $0.contains("another process is using port \(redis.port)") })
                 _ = try await cluster.client(0).publish("kept:here", Array("1".utf8))
             }
         }
@@ -590,7 +590,7 @@ extension RealProcesses {
                 try await cluster.awaitReady()
                 let isWarned = try await eventually(within: 60) {
                     let warnings = try await cluster.status(0).warnings
-                    return warnings.contains { $0.contains("n2 answers, and is not registered") }
+                    return warnings.contains { $0.contains("n2 responds but is not registered") }
                 }
                 #expect(isWarned)
                 // Brought to the same server, the warning goes away.

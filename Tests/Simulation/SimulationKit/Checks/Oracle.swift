@@ -120,7 +120,7 @@ final class Oracle {
             let key = EntryKey(index: entry.index, term: entry.term)
             if known[Int(group.rawValue)][key] != entry {
                 simulation.fail(
-                    "node \(node.id), \(group): entry \(entry.index) of term \(entry.term) was never written so"
+                    "node \(node.id), \(group): entry \(entry.index) of term \(entry.term) differs from what was written"
                 )
             }
         }
@@ -454,7 +454,7 @@ final class Oracle {
             digests[group][applied] = digest
         }
         if let reference, reference != digest {
-            simulation.fail("group \(id): \(node.id)'s state at \(applied) is not what the log makes")
+            simulation.fail("group \(id): \(node.id)'s state at \(applied) does not match the log")
         }
     }
 }

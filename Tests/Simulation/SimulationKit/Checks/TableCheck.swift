@@ -45,7 +45,7 @@ struct TableCheck {
         let text = String(decoding: body.payload, as: UTF8.self)
         guard let key = body.key else {
             let message = body.payload.firstRange(of: #""pub":"#.utf8).map { body.payload[$0.upperBound...] } ?? []
-            return letters.insert(message).inserted ? nil : "a second letter: \(text)"
+            return letters.insert(message).inserted ? nil : "duplicate dead letter: \(text)"
         }
         defer { TableCheck.apply(publication, to: &tables[room, default: [:]]) }
         guard room == TableCheck.lifecycle, !text.contains("node_down") else { return nil }

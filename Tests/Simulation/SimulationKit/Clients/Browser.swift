@@ -163,7 +163,7 @@ final class Browser: Client, StreamClient {
                     guard let event = try frames.next(raw, consumed: &consumed) else { return }
                     handle(event, raw)
                 } catch {
-                    return simulation.fail("browser \(number) got what is no frame: \(error)")
+                    return simulation.fail("browser \(number) got an invalid frame: \(error)")
                 }
             }
         }
@@ -174,7 +174,7 @@ final class Browser: Client, StreamClient {
         switch event.kind {
         case .text:
             guard let messages = try? ServerMessage.decode(event.payload(in: raw)) else {
-                return simulation.fail("browser \(number) got what is no JSON")
+                return simulation.fail("browser \(number) got invalid JSON")
             }
             for message in messages where stream != nil { handle(message) }
         case .close: leave()
@@ -196,7 +196,7 @@ final class Browser: Client, StreamClient {
             simulation.sometimes.note(.gapSent)
             if phase == .subscribing { gap = (from, to) } else { pass(from, to) }
         case .push(_, .unsubscribe):
-            if !mayEnd { simulation.fail("browser \(number) was put out of \(room)") }
+            if !mayEnd { simulation.fail("browser \(number) was unsubscribed from \(room)") }
             phase = .subscribing
             subscribe()
         case .push(_, .dropped): simulation.fail("browser \(number) lost messages of a stored room")

@@ -189,7 +189,7 @@ final class Publisher: Client {
                 end(row, .fail, isDecided: true)
             case .sequenceGap, .unknownProducer: goBack(row)
             default:
-                simulation.fail("message \(open[row].number) in \(room) was decided against: \(outcome)")
+                simulation.fail("message \(open[row].number) in \(room) was rejected: \(outcome)")
             }
         case .failure(let error):
             simulation.trace.line(simulation.now) { "client \(number): message \(open[row].number) failed: \(error)" }
@@ -204,7 +204,7 @@ final class Publisher: Client {
         if kind == .stamped {
             confirmedEpoch = max(confirmedEpoch, message.epoch)
             if message.epoch < confirmedEpoch, message.sequence == 1_000_000 {
-                simulation.fail("an old epoch of producer \(number) was not fenced")
+                simulation.fail("an old generation of producer \(number) was not fenced")
             }
         }
         if kind != .bestEffort {
@@ -213,7 +213,7 @@ final class Publisher: Client {
         if isDuplicate {
             simulation.sometimes.note(.duplicateAnswered)
             if message.attempts == 1, isOrdered {
-                simulation.fail("message \(message.number) is a duplicate of nothing")
+                simulation.fail("message \(message.number) is reported as a duplicate but has no original")
             }
             if simulation.oracle.ownerChanges[Int(partition.rawValue)] > message.ownerChanges {
                 simulation.sometimes.note(.duplicateAcrossFailover)

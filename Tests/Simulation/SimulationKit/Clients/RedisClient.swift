@@ -3,15 +3,14 @@ import Primitives
 import RESP
 import RESPServer
 
-/// A program with a Redis library. It speaks RESP to some node, and uses what belongs to a connection: pipelines,
-/// transactions, WATCH, and commands that block.
+/// An application with a Redis client library. It speaks RESP to some node, and uses per-connection features: pipelines, transactions, WATCH, and commands that block.
 final class RedisClient: Client, StreamClient {
     enum Role: CaseIterable {
-        /// Counts with several commands in one write.
+        /// Sends several increments in one write.
         case pipeline
-        /// Raises two keys in one transaction. Nobody ever sees them differ.
+        /// Increments two keys in one transaction. They must never be seen to differ.
         case transaction
-        /// Reads a number and writes the next one, unless somebody else was quicker.
+        /// Increments a number with optimistic locking (WATCH).
         case watcher
         /// Waits for what `KeyClient`s push.
         case popper
@@ -35,7 +34,7 @@ final class RedisClient: Client, StreamClient {
     private var isStopped = false
     private var asked = 0
     private let most: Int
-    /// The node tells a cacher's connection of changes.
+    /// Client-side caching is enabled on the connection.
     private var isTracking = false
 
     init(_ simulation: Simulation, _ role: Role) {
@@ -48,7 +47,7 @@ final class RedisClient: Client, StreamClient {
 
     override func windDown() {
         isStopped = true
-        // Nobody pushes any more.
+        // The pushers have stopped, so a blocked popper would wait forever.
         if role == .popper { leave() }
     }
 
@@ -73,7 +72,7 @@ final class RedisClient: Client, StreamClient {
         after(chance.around(simulation.swarm.publishSpacing) + .microseconds(300)) { [unowned self] in step() }
     }
 
-    /// The node sends its clients away for a moment.
+    /// Briefly drains the node's clients.
     private func drain(_ connection: Connection) {
         simulation.atEdge(of: connection, after: .zero) {
             $0.redis.retire()
@@ -97,7 +96,7 @@ final class RedisClient: Client, StreamClient {
         return made
     }
 
-    /// Goes away without a word, whatever it waits for.
+    /// Disconnects abruptly, even with commands in flight.
     private func leave() {
         guard let stream else { return }
         let made = stream.connection
@@ -110,7 +109,7 @@ final class RedisClient: Client, StreamClient {
         if let stream, stream.connection === connection { ended(stream) }
     }
 
-    /// Nobody knows what became of the commands that were not answered.
+    /// The outcome of unanswered commands is unknown.
     func ended(_ stream: SimulatedStream) {
         guard self.stream === stream else { return }
         self.stream = nil
@@ -134,7 +133,7 @@ final class RedisClient: Client, StreamClient {
         }
         stream.submit(bytes)
         guard role != .popper else { return }
-        // The client's own patience.
+        // The client-side timeout.
         after(simulation.swarm.broker.requestTimeout * 3) { [unowned self] in
             if request?.number == number { leave() }
         }
@@ -151,15 +150,14 @@ final class RedisClient: Client, StreamClient {
                     guard let reply = try parser.next(raw, from: &position) else { return }
                     take(reply)
                 } catch {
-                    return simulation.fail("client \(number) got what is no RESP: \(error)")
+                    return simulation.fail("client \(number) got invalid RESP: \(error)")
                 }
             }
         }
         if self.stream === stream { rest = Array(taken[position...]) }
     }
 
-    /// How errors begin that say that nothing was done: no owner in reach or a drain, full disks, a blocked command
-    /// that a drain ended, a transaction with a refused command, and a command that not all nodes know yet.
+    /// Prefixes of errors that guarantee that the command did not run: no reachable owner or a drain, full disks, a blocked command interrupted by a drain, a transaction with a rejected command, and a command that some nodes do not support yet.
     private static let refusals = ["LOADING", "MISCONF", "UNBLOCKED", "EXECABORT", "TRYAGAIN"]
 
     private func take(_ reply: RESPValue) {
@@ -181,7 +179,7 @@ final class RedisClient: Client, StreamClient {
         waiting.done(waiting.replies)
     }
 
-    // MARK: What it asks
+    // MARK: Requests
 
     private func ask() {
         asked += 1
@@ -196,7 +194,7 @@ final class RedisClient: Client, StreamClient {
 
     private func note(_ key: String) -> Int { simulation.note(key, .increment, of: self) }
 
-    /// The outcome of an increment; nil: it was certainly not done.
+    /// Records the result of an increment. Nil means that it definitely did not run.
     private func settle(_ row: Int, _ value: Int64?) {
         guard let value else {
             simulation.keyOperations[row].operation.action = .get
@@ -206,8 +204,7 @@ final class RedisClient: Client, StreamClient {
         simulation.keyOperations[row].operation.result = UInt64(value)
     }
 
-    /// Half of the numbers are raised by a script. It also writes what would differ between replicas if it depended on
-    /// the replica: the time, and chance.
+    /// Half of the counters are incremented by a script. It also writes the time and a random number, which would make replicas diverge if scripts were not deterministic.
     private func increment(_ key: String) -> [String] {
         guard chance.chance(1, in: 2) else { return ["INCR", key] }
         let script = """
@@ -279,7 +276,7 @@ final class RedisClient: Client, StreamClient {
 
     private func readToKeep() {
         let key = chance.pick(["piped", "left", "right", "watched"])
-        // Behind a write, a read goes through the log.
+        // After a write, a read goes through the log.
         let writes = chance.chance(1, in: 2) ? [["INCR", "unread"]] : []
         send(writes + [["GET", key]]) { _ in }
     }

@@ -157,7 +157,7 @@ final class Subscriber: Client {
     }
 
     override func resubscribe() {
-        if !mayEnd { simulation.fail("the history of \(room) began anew") }
+        if !mayEnd { simulation.fail("the history of \(room) was reset") }
         phase = .away
     }
 
@@ -211,7 +211,7 @@ final class Subscriber: Client {
             // The server stores the starting position as the cursor.
             record(cursorRecord(.acknowledge, answer, offset: answer.offset, returned: .distantFuture, .info))
         } else {
-            simulation.fail("consumer \(number) of \(room) began anew, it had acknowledged \(acknowledged)")
+            simulation.fail("consumer \(number) of \(room) was reset, it had acknowledged \(acknowledged)")
         }
         let start = answer.gap.map { $0.from - 1 } ?? answer.offset
         if answer.wasRecovering, before == nil || start != acknowledged {

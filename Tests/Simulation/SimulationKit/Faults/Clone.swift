@@ -59,7 +59,7 @@ extension Simulation {
         )
         let made = Clone(of: node, image, directory, search)
         clone = made
-        trace.line(now) { "a copy of node \(node.id) starts" }
+        trace.line(now) { "a clone of node \(node.id) starts" }
         step(made)
     }
 
@@ -76,10 +76,10 @@ extension Simulation {
         case .wait: after(.milliseconds(20)) { [unowned self] in step(clone) }
         case .enter: takeOver(clone)
         case .refuse(let reason):
-            trace.line(now) { "the copy of node \(clone.node.id) is refused: \(reason)" }
+            trace.line(now) { "the clone of node \(clone.node.id) is refused: \(reason)" }
             sometimes.note(.copyRefused)
             self.clone = nil
-        case .found: fail("a copy of node \(clone.node.id) founds a cluster")
+        case .found: fail("a clone of node \(clone.node.id) founds a cluster")
         }
     }
 
@@ -89,7 +89,7 @@ extension Simulation {
         }
         let theirs = Introduction(standing: .member, cluster: latestControl?.cluster)
         if let reason = clone.search.refusal(of: peer.name, theirs) {
-            return fail("a copy of node \(clone.node.id) refuses \(peer.id): \(reason)")
+            return fail("a clone of node \(clone.node.id) refuses \(peer.id): \(reason)")
         }
         // The newer link replaces that of a process that was silent.
         drop(peer.index, clone.node.index, tellFirst: .zero, tellSecond: networkChance.microseconds(0...2000))
@@ -105,7 +105,7 @@ extension Simulation {
             peer !== node && peer.isRunning && network.pairs[network.pair(peer.index, node.index)].isConnected
         }
         guard !node.isRunning || linked.isEmpty else {
-            return fail("a copy of node \(node.id) takes part, and so does its original with \(linked.map(\.id))")
+            return fail("a clone of node \(node.id) takes part, and so does its original with \(linked.map(\.id))")
         }
         self.clone = nil
         // Without links, the original can do nothing any more.
@@ -117,7 +117,7 @@ extension Simulation {
         node.doubt()
         node.directory.adopt()
         sometimes.note(.copyTookOver)
-        trace.line(now) { "a copy of node \(node.id) takes its place" }
+        trace.line(now) { "a clone of node \(node.id) takes its place" }
         start(node)
     }
 

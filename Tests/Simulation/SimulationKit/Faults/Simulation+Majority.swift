@@ -65,6 +65,6 @@ extension Simulation {
         guard head.next < former.next else { return sometimes.note(.lossAverted) }
         sometimes.note(.lossReported)
         if head.epoch == former.epoch { fail("\(room) is back at \(head.next) from \(former.next), in its epoch") }
-        if !reportedLosses.contains(partition(of: room)) { fail("\(room) has lost messages, and nobody says so") }
+        if !reportedLosses.contains(partition(of: room)) { fail("\(room) has lost messages, but no loss was reported") }
     }
 }

@@ -41,7 +41,7 @@ extension Simulation {
         for (place, node) in old.enumerated() {
             let time = swarm.faultPhase.nanoseconds / 2 * UInt64(place + 1) / UInt64(old.count)
             after(Interval(nanoseconds: time)) { [unowned self] in
-                trace.line(now) { "node \(node.id) gets a new program" }
+                trace.line(now) { "node \(node.id) is upgraded" }
                 node.program = FeatureLevel.newest
                 guard node.isRunning else { return }
                 crash(node, .kill)
@@ -99,7 +99,7 @@ extension Simulation {
             return false
         }
         guard node.hasBelonged, !node.isOutside else { return false }
-        trace.line(now) { "node \(node.id) is let go" }
+        trace.line(now) { "node \(node.id) is removed" }
         sometimes.note(.nodeLeft)
         node.isOutside = true
         crash(node, .kill)

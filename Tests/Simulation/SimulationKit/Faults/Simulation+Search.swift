@@ -46,7 +46,7 @@ extension Simulation {
         switch search.step(at: now) {
         case .wait: return
         case .refuse(let reason):
-            guard node.wasCloned else { return fail("node \(node.id) is refused, and has no copy: \(reason)") }
+            guard node.wasCloned else { return fail("node \(node.id) is refused, but was never cloned: \(reason)") }
             crash(node, .kill)
             return restart(node, after: .milliseconds(500))
         case .found(let founders):

@@ -31,7 +31,7 @@ final class SimulatedDirectLog: DirectLog {
             try store.append(entry, of: group, hardState: nil)
             try store.sync()
         } catch {
-            simulation.fail("node \(node.id): \(error), and nobody broke the disk")
+            simulation.fail("node \(node.id): \(error), but no disk fault was injected")
             return false
         }
         let item = StorageRequest.Item(group: group, entries: [entry])

@@ -182,7 +182,7 @@ extension Simulation {
         }
         for damage in report.damages { trace.line(now) { "node \(node.id): \(damage)" } }
         if !report.damages.isEmpty, !node.wasTampered {
-            fail("node \(node.id) reports damage that nobody did: \(report.damages)")
+            fail("node \(node.id) reports damage that was not injected: \(report.damages)")
         }
     }
 
@@ -373,11 +373,11 @@ extension Simulation {
         case .replicaFaulty: sometimes.note(.replicaFaulty)
         case .replicaOutvoted(let group, let outvoted):
             if changedLog?.group != group || changedLog?.node != outvoted {
-                fail("node \(node.id): \(outvoted)'s copy of \(group) is said to differ, and nobody changed it")
+                fail("node \(node.id): \(outvoted)'s replica of \(group) is said to differ, and nobody changed it")
             }
         case .replicasDiffer(let group, _):
             if changedLog?.group != group {
-                fail("node \(node.id): the copies of \(group) are said to differ, and nobody changed one")
+                fail("node \(node.id): the replicas of \(group) are said to differ, and nobody changed one")
             }
         case .replicaAdded: sometimes.note(.replicaAdded)
         case .replicaRemoved: sometimes.note(.replicaRemoved)

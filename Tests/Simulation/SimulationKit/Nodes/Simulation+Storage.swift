@@ -127,7 +127,7 @@ extension Simulation {
         case .poisoned, .disk, .full:
             guard node.disk.faults.powerOffAt != nil || node.disk.faults.failSyncAfter != nil || node.isSyncBroken
             else {
-                return fail("node \(node.id), \(doing): \(error), and nobody broke the disk")
+                return fail("node \(node.id), \(doing): \(error), but no disk fault was injected")
             }
             sometimes.note(.diedInStorage)
             // Defer the crash until the node's current event has been handled.
@@ -181,7 +181,7 @@ extension Simulation {
             } catch {
                 if case .corrupt = error {
                     sometimes.note(.readFailed)
-                    if !node.wasTampered { fail("node \(node.id), read: \(error), and nobody broke it") }
+                    if !node.wasTampered { fail("node \(node.id), read: \(error), but no damage was injected") }
                     broker.onEntriesRead(token: token, nil)
                 } else {
                     storageFailed(error, node, "read")
