@@ -33,7 +33,7 @@ extension NodeService {
         let shards = try BrokerShards(on: loops, node, cluster, recovery)
         try await shards.start()
         let first = loops[0]
-        try await first.loop.submit { storage.marks.begin(on: first, mesh) }.get()
+        try await first.loop.submit { storage.watermarks.begin(on: first, mesh) }.get()
         // Messages from other nodes are delivered only once there are brokers.
         let relay = try await mesh?.open(node, shards)
         if let mesh, let quotas = setup.clusterQuotas {

@@ -21,7 +21,7 @@ struct NodeRuntime: Sendable {
     let memory: MemoryWatch
     /// See `Backlog`.
     let backlog = (commands: AtomicCount(), bytes: AtomicCount())
-    let shim: Shim
+    let respServer: NodeRESPServer
 
     init(
         _ setup: NodeSetup,
@@ -54,7 +54,7 @@ struct NodeRuntime: Sendable {
             logger: setup.logger
         )
         memory = MemoryWatch(events: events, logger: setup.logger)
-        shim = Shim(
+        respServer = NodeRESPServer(
             configuration: setup.configuration,
             own: setup.own,
             me: storage.identity.node,
@@ -63,7 +63,7 @@ struct NodeRuntime: Sendable {
             audit: setup.audit,
             logger: setup.logger
         )
-        records.serve(shim.node)
+        records.serve(respServer.node)
     }
 
     var configuration: ClusterConfiguration { setup.configuration }

@@ -65,12 +65,12 @@ package enum NodeService {
             setup.configuration.mode == .redis
             ? try await startRedisMode(setup, &parts) : try await startCluster(setup, &parts)
         try await setup.tokens?.fetchFirst(setup.live, backplane.edges.first?.shard, setup.logger)
-        let doors = try await ClientListeners.open(setup, backplane)
-        parts.add(.doors) { await doors.stop() }
-        let admin = try await NodeAdmin.start(setup, backplane, doors.drain)
+        let listeners = try await ClientListeners.open(setup, backplane)
+        parts.add(.listeners) { await listeners.stop() }
+        let admin = try await NodeAdmin.start(setup, backplane, listeners.drain)
         parts.add(.admin) { await admin.stop() }
 
-        setup.logger.notice("node is up", metadata: metadata(setup, backplane, doors))
+        setup.logger.notice("node is up", metadata: metadata(setup, backplane, listeners))
         let memory = Task { try await SpareMemory.release(backplane.log) }
         let keys = Task { try await setup.tokens?.follow(setup.live, backplane.edges.first?.shard, setup.logger) }
         let certificates = Task { try await setup.certificates?.follow(setup.live, setup.logger) }
@@ -85,17 +85,17 @@ package enum NodeService {
         }
         await backplane.stopRequest.requested()
         setup.logger.notice("node is stopping", metadata: ["node": "\(setup.own.id)"])
-        await doors.drain.finish()
+        await listeners.drain.finish()
     }
 
     private static func metadata(
         _ setup: NodeSetup,
         _ backplane: NodeBackplane,
-        _ doors: ClientListeners
+        _ listeners: ClientListeners
     ) -> Logger.Metadata {
         var metadata: Logger.Metadata = [
             "node": "\(setup.own.id)", "mode": "\(setup.configuration.mode.rawValue)",
-            "gateway": "\(setup.own.host):\(doors.port)", "shards": "\(backplane.edges.count)",
+            "gateway": "\(setup.own.host):\(listeners.port)", "shards": "\(backplane.edges.count)",
             "ms": "\((MonotonicClock.now() - setup.started).milliseconds)",
         ]
         if let identity = backplane.identity { metadata["id"] = "\(identity.text)" }

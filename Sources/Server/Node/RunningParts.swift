@@ -4,7 +4,7 @@ struct RunningParts {
     enum Part: Int, CaseIterable {
         /// Stops first, so that other nodes send no more clients here.
         case gossip
-        case doors
+        case listeners
         /// Stops after the clients have gone, so that operators can watch the drain.
         case admin
         /// The watch for a takeover, in Redis mode.

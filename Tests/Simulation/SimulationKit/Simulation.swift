@@ -23,13 +23,13 @@ package final class Simulation {
     var failures: [String] = []
 
     // One random generator per component, so that they do not affect each other.
-    var networkChance: Xoshiro256
-    var diskChance: Xoshiro256
-    var faultChance: Xoshiro256
-    var clientChance: Xoshiro256
-    var sampleChance: Xoshiro256
-    var browserChance: Xoshiro256
-    var redisChance: Xoshiro256
+    var networkRandom: Xoshiro256
+    var diskRandom: Xoshiro256
+    var faultRandom: Xoshiro256
+    var clientRandom: Xoshiro256
+    var sampleRandom: Xoshiro256
+    var browserRandom: Xoshiro256
+    var redisRandom: Xoshiro256
 
     var nextMessage: UInt64 = 1
     var nextConnection: UInt32 = 1
@@ -63,20 +63,20 @@ package final class Simulation {
     package init(seed: UInt64, options: SimulationOptions = SimulationOptions()) {
         self.seed = seed
         self.options = options
-        var chance = Xoshiro256(seed: seed &* 0x9e37_79b9 &+ 0x7f4a_7c15)
-        swarm = Swarm(chance: &chance, options: options)
-        networkChance = chance.split()
-        diskChance = chance.split()
-        faultChance = chance.split()
-        clientChance = chance.split()
-        sampleChance = chance.split()
-        fragileNode = Int(chance.below(UInt64(swarm.nodes)))
-        browserChance = chance.split()
-        redisChance = chance.split()
+        var random = Xoshiro256(seed: seed &* 0x9e37_79b9 &+ 0x7f4a_7c15)
+        swarm = Swarm(random: &random, options: options)
+        networkRandom = random.split()
+        diskRandom = random.split()
+        faultRandom = random.split()
+        clientRandom = random.split()
+        sampleRandom = random.split()
+        fragileNode = Int(random.below(UInt64(swarm.nodes)))
+        browserRandom = random.split()
+        redisRandom = random.split()
         let shape = swarm
         nodes = (0..<shape.nodes + shape.spares).map { SimulatedNode(index: $0, isSpare: $0 >= shape.nodes) }
         firstLevel = Simulation.firstLevel(seed, options)
-        for node in nodes where !node.isSpare { node.program = firstLevel }
+        for node in nodes where !node.isSpare { node.supportedLevel = firstLevel }
         network = Network(count: nodes.count)
         oracle = Oracle(partitions: swarm.partitions, keyPartitions: swarm.keyPartitions, nodes: nodes.count)
         trace = Trace(isKept: options.isTraced)
@@ -132,7 +132,7 @@ package final class Simulation {
         for node in nodes where !node.isOutside { start(node) }
         run(until: now + .milliseconds(400))
         makeClients()
-        if options.turnsBack { for node in nodes { takeImage(of: node) } }
+        if options.rollsBack { for node in nodes { takeImage(of: node) } }
         scheduleUpgrade()
         scheduleFault()
         run(until: now + swarm.faultPhase)

@@ -33,7 +33,7 @@ package struct SimulationOptions: Sendable {
     package var changesLog = false
     /// Disks are restored from images now and then, several at a time, or a second process starts from such an image.
     package var restoresDisks = false
-    var turnsBack: Bool { restoresDisks || planted == .trustOldDisk || planted == .trustCopy }
+    var rollsBack: Bool { restoresDisks || planted == .trustOldDisk || planted == .trustCopy }
     /// After the faults have healed, most or all of its machines are restored from images taken at different times.
     /// Acknowledged messages may be lost then, but only with a report and a new epoch. There are only publishers.
     package var restoresMajority = false
@@ -99,8 +99,8 @@ enum Fault: Int, CaseIterable {
     case split, isolate, oneWay, blackhole, reset, slowLink, swizzle
     case diskStall, diskFull, bitFlip, clockJump, leaderChurn, resign
     case join, leave, rearrange
-    /// Only where `SimulationOptions.turnsBack`.
-    case turnBack, copyDisk
+    /// Only where `SimulationOptions.rollsBack`.
+    case rollBack, cloneDisk
 }
 
 /// What clients do; switched off at random like faults.

@@ -21,7 +21,8 @@ package enum RecoveryRefusal: Error, Equatable, Sendable, CustomStringConvertibl
         case .foreignReport(let name, let cluster): "the report of \(name) is from another cluster, \"\(cluster)\""
         case .notMember(let name): "\(name) is not a node of this cluster according to the newest control log"
         case .twoReports(let name): "there are two reports of \(name)"
-        case .unknownNode(let name, let known): "\(name) is not a node of this cluster: \(known.joined(separator: ", "))"
+        case .unknownNode(let name, let known):
+            "\(name) is not a node of this cluster: \(known.joined(separator: ", "))"
         case .lostButReported(let name): "\(name) is listed as lost, but its disk is here"
         case .unreported(let names):
             "\(names.joined(separator: ", ")): neither listed as lost (--lost) nor reported (--with)"

@@ -44,7 +44,7 @@ package struct SurvivingReplica: Equatable, Sendable {
 }
 
 /// Reads one group's log from its snapshot to the end.
-package struct CopyReader: Sendable {
+package struct ReplicaReader: Sendable {
     package private(set) var copy: SurvivingReplica
     /// The control group's state after the entries that were read.
     package private(set) var control = ControlState()

@@ -60,7 +60,9 @@ package struct AccessExplanation: Equatable, Sendable {
         case .user(let name, let roles) where auth.knowsUsers: identity = Identity(provenUser: name, roles: roles)
         case .user(let name, _):
             identity.user = Array(name.utf8)
-            notes.append("auth.token_secret is not set here, nor any other authentication method, so the client is a guest")
+            notes.append(
+                "auth.token_secret is not set here, nor any other authentication method, so the client is a guest"
+            )
         case .token(let token):
             let keys = try await keys(configuration)
             do throws(TokenRefusal) {

@@ -115,7 +115,8 @@ final class AdminRelay: @unchecked Sendable {
         }
         guard isLinked(peer) else { return .failure(Obstacle(status: 502, reason: "has no link to \(name)")) }
         guard max(list.featureLevel, level(peer) ?? 0) >= AdminRelay.featureLevel else {
-            let reason = "cannot forward the request, as the version of \(name) is too old: run the command on its machine"
+            let reason =
+                "cannot forward the request, as the version of \(name) is too old: run the command on its machine"
             return .failure(Obstacle(status: 502, reason: reason))
         }
         return .success(peer)
@@ -153,14 +154,19 @@ final class AdminRelay: @unchecked Sendable {
 
     private func answer(_ request: AdminRequest, _ done: @escaping @Sendable (AdminReply) -> Void) {
         guard let dispatcher, answering < AdminRelay.most else {
-            let reason = self.dispatcher == nil ? "the node is starting" : "too many concurrent requests from other nodes"
+            let reason =
+                self.dispatcher == nil ? "the node is starting" : "too many concurrent requests from other nodes"
             return done(AdminReply(refusing: 503, reason, by: own))
         }
         answering += 1
         Task {
             var reply = await dispatcher.answerHere(request)
             if reply.body.count > AdminReply.bodyLimit {
-                reply = AdminReply(refusing: 502, "the answer is too long to forward: query that node directly", by: reply.node)
+                reply = AdminReply(
+                    refusing: 502,
+                    "the answer is too long to forward: query that node directly",
+                    by: reply.node
+                )
             }
             loop.execute { [reply] in
                 self.answering -= 1

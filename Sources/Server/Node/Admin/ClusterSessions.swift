@@ -24,7 +24,7 @@ final class ClusterSessions: Sendable {
     private let identity: String
     private let shards: [GatewayShard]
     private let peers: any SessionPeers
-    private let turns = Turns()
+    private let limiter = CallLimiter()
 
     init(_ setup: NodeSetup, identity: String, _ shards: [GatewayShard], _ peers: any SessionPeers) {
         self.setup = setup
@@ -49,8 +49,8 @@ final class ClusterSessions: Sendable {
             return .failure(ClientError(code: 107, message: message))
         }
         // Each call uses one relay slot per peer. Leave some slots for operators.
-        guard await turns.begin(atOnce: max(1, 32 / max(4, peers.count))) else { return .failure(.tooManyRequests) }
-        defer { turns.end() }
+        guard await limiter.begin(limit: max(1, 32 / max(4, peers.count))) else { return .failure(.tooManyRequests) }
+        defer { limiter.end() }
         async let own = askHere(call)
         var report = SessionReport()
         for part in await peers.ask(call, within: ClusterSessions.timeout) + [own] { report.add(part, of: call) }
@@ -198,7 +198,7 @@ final class ClusterSessions: Sendable {
 }
 
 /// Limits how many calls run concurrently, and queues the rest in order. One batch may contain a thousand.
-private final class Turns: Sendable {
+private final class CallLimiter: Sendable {
     private struct State {
         var running = 0
         var waiting: [CheckedContinuation<Bool, Never>] = []
@@ -208,14 +208,14 @@ private final class Turns: Sendable {
     private let state = Lock(State())
 
     /// Returns false if too many wait already. Otherwise, `end` must follow.
-    func begin(atOnce: Int) async -> Bool {
+    func begin(limit: Int) async -> Bool {
         await withCheckedContinuation { continuation in
             let verdict = state.withLock { state -> Bool? in
-                guard state.running >= atOnce else {
+                guard state.running >= limit else {
                     state.running += 1
                     return true
                 }
-                guard state.waiting.count < Turns.waitingMax else { return false }
+                guard state.waiting.count < CallLimiter.waitingMax else { return false }
                 state.waiting.append(continuation)
                 return nil
             }

@@ -18,13 +18,13 @@ struct NodeControl: Sendable {
         case .failure(let refusal): return .invalid(refusal.reason)
         case .success(let request):
             if case .forget = request, let refusal = await dataAtRisk() { return .unavailable(refusal) }
-            return outcome(await askPatiently(request))
+            return outcome(await askWithRetries(request))
         }
     }
 
     /// Retries, because a new cluster is ready before it has elected a control leader and agreed on its settings, which
     /// takes a few changes.
-    private func askPatiently(_ request: ControlRequest) async -> ControlReply {
+    private func askWithRetries(_ request: ControlRequest) async -> ControlReply {
         let began = MonotonicClock.now()
         let isNew = began - report.node.setup.started < .seconds(10)
         while true {
@@ -58,7 +58,8 @@ struct NodeControl: Sendable {
     private func dataAtRisk() async -> String? {
         let partitions = await report.ownerless().map { "\($0)" }.joined(separator: ", ")
         guard !partitions.isEmpty else { return nil }
-        return "no owner is reachable for \(partitions), which may need the data of this node: wait until there is one. "
+        return
+            "no owner is reachable for \(partitions), which may need the data of this node: wait until there is one. "
             + "If the disks of a majority are lost, see vencejo recover --help"
     }
 

@@ -33,7 +33,7 @@ enum DirectoryFault: Equatable, Sendable {
         }
     }
 
-    var cure: String {
+    var remedy: String {
         switch self {
         case .missing:
             "Put it back and start the node again; or start it with an empty directory and --join HOST:GOSSIP_PORT "

@@ -45,7 +45,7 @@ package struct NodeRecovery {
         // groups.
         for (group, replica) in recovery.replicas {
             let first = group.partition.flatMap { control?.genesis?.members(of: $0) } ?? base
-            var reader = try CopyReader(group, replica, base: first)
+            var reader = try ReplicaReader(group, replica, base: first)
             while !reader.isAtEnd, !replica.isFaulty {
                 let entries = try store.read(
                     group: group,

@@ -34,7 +34,7 @@ struct NodeStorage: Sendable {
     /// What the node concluded about its directory at startup.
     let verdict: DirectoryVerdict
     let directory: NodeDirectory
-    let marks: NodeWatermarks
+    let watermarks: NodeWatermarks
     let heldLog: HeldLog
 
     /// Opens the data directory, and returns the recovered state of each replica. `onFlush` is called on the log's
@@ -138,7 +138,7 @@ struct NodeStorage: Sendable {
         writer = LogWriter(store: store, onFlush: onFlush) { logger.endProcess("fatal log error: \($0)") }
         directory = NodeDirectory(verdict, path: setup.own.dataDirectory, writer, logger)
         heldLog = HeldLog(hold, setup.configuration, writer, setup.logger)
-        marks = NodeWatermarks(start, directory: path, writer, logger)
+        watermarks = NodeWatermarks(start, directory: path, writer, logger)
     }
 
     /// Throws if the directory's cluster is not the kind that the node was started for.
@@ -210,12 +210,12 @@ struct NodeStorage: Sendable {
         try await withCheckedThrowingContinuation { (continuation: CheckedContinuation<Void, any Error>) in
             directory.distrust { continuation.resume(with: $0) }
         }
-        marks.distrust()
+        watermarks.distrust()
     }
 
     /// Syncs the log and releases the data directory.
     func stop() async {
-        marks.save(at: nil)
+        watermarks.save(at: nil)
         await directory.leaveClean()
         writer.stop()
     }

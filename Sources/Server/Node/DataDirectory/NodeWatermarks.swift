@@ -112,16 +112,16 @@ final class NodeWatermarks: Sendable {
     /// - Parameter now: nil at shutdown.
     func save(at now: Instant?) {
         let written = writer.progress.written
-        let (hasGrown, marks) = state.withLock { state -> (Bool, [UInt8]?) in
+        let (hasGrown, watermarks) = state.withLock { state -> (Bool, [UInt8]?) in
             guard state.pending == 0 || now == nil else { return (false, nil) }
-            let (hasGrown, marks) = (written != state.sealed, state.peers.takeUnsaved(at: now))
+            let (hasGrown, watermarks) = (written != state.sealed, state.peers.takeUnsaved(at: now))
             state.sealed = written
-            state.pending += (hasGrown ? 1 : 0) + (marks == nil ? 0 : 1)
-            return (hasGrown, marks)
+            state.pending += (hasGrown ? 1 : 0) + (watermarks == nil ? 0 : 1)
+            return (hasGrown, watermarks)
         }
         let done: LogWriter.Completion<Void> = { [self] _ in state.withLock { $0.pending -= 1 } }
         if hasGrown { writer.runOnKeeper({ [seal] in seal.renew() }, completion: done) }
-        if let marks { writer.writeNote(NodeWatermarks.peersFile, marks, completion: done) }
+        if let watermarks { writer.writeNote(NodeWatermarks.peersFile, watermarks, completion: done) }
     }
 
     /// Starts sending and saving watermarks periodically. Called on shard 0's loop, once the node has entered its

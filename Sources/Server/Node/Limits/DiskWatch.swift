@@ -13,11 +13,11 @@ final class DiskWatch: Sendable {
         var seen: [Int: DiskCondition] = [:]
         var space: FreeSpace
         var free = UInt64.max
-        var nextLook = Instant.zero
+        var nextCheck = Instant.zero
         var condition = DiskCondition.well
         var nextSlowWarning = Instant.zero
         /// Consecutive checks that found the directory unreadable.
-        var failedLooks = 0
+        var failedChecks = 0
         /// When the data directory was lost, and how.
         var gone: (since: Instant, fault: DirectoryFault)?
     }
@@ -26,9 +26,9 @@ final class DiskWatch: Sendable {
     /// The `LOCK` file at the start of the node.
     private let lock: FileBirth
     /// How long other nodes have to take over the leaderships when the directory is gone.
-    private static let farewell = Interval.milliseconds(1500)
+    private static let handoverTime = Interval.milliseconds(1500)
     /// A file system error counts as a fault after this many consecutive checks, one second apart.
-    private static let failedLooksMax = 5
+    private static let failedChecksMax = 5
     private let state: RankedLock<State>
     /// Atomic, because every write reads it.
     private let hasGone = Atomic(false)
@@ -46,14 +46,14 @@ final class DiskWatch: Sendable {
     /// Records the condition that a shard sees, and returns the condition that holds for all shards.
     func note(_ condition: DiskCondition, of shard: Int, at now: Instant) -> DiskCondition {
         let isDue = state.withLock { state -> Bool in
-            guard now >= state.nextLook else { return false }
-            state.nextLook = now + .seconds(1)
+            guard now >= state.nextCheck else { return false }
+            state.nextCheck = now + .seconds(1)
             return true
         }
-        if isDue { lookForDirectory(now) }
+        if isDue { checkDirectory(now) }
         if let gone = state.withLock({ $0.gone }) {
             // Entries written here would be lost, so none is acknowledged (`isGone`).
-            if now - gone.since >= DiskWatch.farewell { end(gone.fault) }
+            if now - gone.since >= DiskWatch.handoverTime { end(gone.fault) }
             return .full
         }
         // Guaranteed messages stop before the disk is full, so that there is space left for the existing data.
@@ -68,7 +68,7 @@ final class DiskWatch: Sendable {
             defer { state.condition = worst }
             return (state.condition, worst)
         }
-        if (worst == .full) != (before == .full) { tell(worst) }
+        if (worst == .full) != (before == .full) { report(worst) }
         if worst == .slow, before != .slow { warnOfSlowness(now) }
         return worst
     }
@@ -76,16 +76,16 @@ final class DiskWatch: Sendable {
     /// The data directory was deleted, replaced, restored or unmounted under the running node, or became read-only.
     var isGone: Bool { hasGone.load(ordering: .relaxed) }
 
-    private func lookForDirectory(_ now: Instant) {
+    private func checkDirectory(_ now: Instant) {
         guard !isGone else { return }
         let fault = DirectoryFault.find(in: directory, lock: lock)
-        let failedLooks = state.withLock { state in
-            if case .unreadable = fault { state.failedLooks += 1 } else { state.failedLooks = 0 }
-            return state.failedLooks
+        let failedChecks = state.withLock { state in
+            if case .unreadable = fault { state.failedChecks += 1 } else { state.failedChecks = 0 }
+            return state.failedChecks
         }
         guard let fault else { return }
         let text = "the data directory \(directory) \(fault.cause)"
-        if (1..<DiskWatch.failedLooksMax).contains(failedLooks) { return logger.warning("\(text): trying again") }
+        if (1..<DiskWatch.failedChecksMax).contains(failedChecks) { return logger.warning("\(text): trying again") }
         state.withLock { $0.gone = (now, fault) }
         hasGone.store(true, ordering: .relaxed)
         events.append(kind: "disk", "\(text): this node hands over and exits")
@@ -93,7 +93,7 @@ final class DiskWatch: Sendable {
     }
 
     private func end(_ fault: DirectoryFault) -> Never {
-        logger.endProcess("the data directory \(directory) \(fault.cause). \(fault.cure)")
+        logger.endProcess("the data directory \(directory) \(fault.cause). \(fault.remedy)")
     }
 
     /// At most once a minute, because a slow disk recovers for a moment with every sync that it completes.
@@ -109,10 +109,13 @@ final class DiskWatch: Sendable {
         logger.warning("\(text)", metadata: ["advice": "check the latency and the I/O limits of \(directory)"])
     }
 
-    private func tell(_ condition: DiskCondition) {
+    private func report(_ condition: DiskCondition) {
         let free = free
         if condition == .full {
-            events.append(kind: "disk", "no disk space for guaranteed messages here, \(free) bytes are free: others own them")
+            events.append(
+                kind: "disk",
+                "no disk space for guaranteed messages here, \(free) bytes are free: others own them"
+            )
             logger.error(
                 "the disk has no space for guaranteed messages: other nodes take this one's partitions",
                 metadata: ["free.bytes": "\(free)", "advice": "free space in \(directory), or lower log.min_free_disk"]
@@ -125,5 +128,5 @@ final class DiskWatch: Sendable {
 
     /// In bytes, at most about a second old.
     var free: UInt64 { state.withLock { $0.free } }
-    var hasRoom: Bool { state.withLock { $0.condition != .full } }
+    var hasSpace: Bool { state.withLock { $0.condition != .full } }
 }

@@ -7,7 +7,7 @@ import Primitives
 /// owner is, so all nodes then refuse commands that need memory.
 final class MemoryWatch: Sendable {
     private struct State {
-        var nextLook = Instant.zero
+        var nextCheck = Instant.zero
         var isShort = false
         /// The bytes of each shard's largest partition of keys.
         var keyspaces: [Int: UInt64] = [:]
@@ -26,25 +26,25 @@ final class MemoryWatch: Sendable {
     func isShort(at now: Instant, shard: Int, largestKeyspace: Int) -> Bool {
         let isDue = state.withLock { state -> Bool in
             state.keyspaces[shard] = UInt64(largestKeyspace)
-            guard now >= state.nextLook else { return false }
-            state.nextLook = now + .seconds(1)
+            guard now >= state.nextCheck else { return false }
+            state.nextCheck = now + .seconds(1)
             return true
         }
         guard isDue else { return state.withLock { $0.isShort } }
-        let room = MemoryHeadroom.look()
+        let headroom = MemoryHeadroom.look()
         let (isShort, hasChanged) = state.withLock { state -> (Bool, Bool) in
             let largest = state.keyspaces.values.max() ?? 0
-            let isShort = room.isShort(isStill: state.isShort, largestKeyspace: largest)
+            let isShort = headroom.isShort(isStill: state.isShort, largestKeyspace: largest)
             defer { state.isShort = isShort }
-            state.nextLook = now + room.timeout
+            state.nextCheck = now + headroom.timeout
             return (isShort, isShort != state.isShort)
         }
-        if hasChanged { tell(isShort, room) }
+        if hasChanged { report(isShort, headroom) }
         return isShort
     }
 
-    private func tell(_ isShort: Bool, _ room: MemoryHeadroom) {
-        let megabytes = room.free >> 20
+    private func report(_ isShort: Bool, _ headroom: MemoryHeadroom) {
+        let megabytes = headroom.free >> 20
         if isShort {
             events.append(
                 kind: "memory",

@@ -27,7 +27,7 @@ final class Bootstrap: @unchecked Sendable {
     /// The search has ended, and the brokers are made from what it has found.
     private var hasEntered = false
     /// Why the process is about to exit.
-    private var farewell: String?
+    private var exitReason: String?
     /// Messages that peers send only once per link, buffered until the brokers exist.
     private var kept: [(node: NodeID, message: PeerMessage)] = []
     private var waitingReason: String?
@@ -89,7 +89,7 @@ final class Bootstrap: @unchecked Sendable {
             if !hasEntered {
                 search.refused(reason, at: MonotonicClock.now())
             } else if reason.hasPrefix("refused by the peer: \(DuplicateCheck.wentBack)") {
-                endInDoubt(reason)
+                exitInDoubt(reason)
             }
         case .message(let node, let message): if router == nil { keep(message, from: node) }
         }
@@ -126,26 +126,26 @@ final class Bootstrap: @unchecked Sendable {
 
 extension Bootstrap: MeshWitness {
     func hear(_ mark: [UInt8], from node: NodeID) {
-        if let mark = DiskWatermark(decoding: mark) { storage.marks.hear(mark, from: node) }
+        if let mark = DiskWatermark(decoding: mark) { storage.watermarks.hear(mark, from: node) }
     }
 
-    func mark(of node: NodeID) -> [UInt8] { storage.marks.mark(of: node)?.encoded ?? [] }
+    func mark(of node: NodeID) -> [UInt8] { storage.watermarks.mark(of: node)?.encoded ?? [] }
 
     func objection(toOwn mark: [UInt8], knownBy peer: String) -> String? {
         // Below feature level 3, replicas cannot be in doubt.
-        guard farewell == nil, storage.members?.featureLevel ?? 1 >= 3,
-            let lack = DiskWatermark(decoding: mark).flatMap(storage.marks.compare)
-        else { return farewell }
+        guard exitReason == nil, storage.members?.featureLevel ?? 1 >= FeatureLevel.doubtfulVotes,
+            let lack = DiskWatermark(decoding: mark).flatMap(storage.watermarks.compare)
+        else { return exitReason }
         let reason = "\(peer) knows that the disk of \(name) went back in time: \(lack)"
-        if hasEntered, search.loss == nil { endInDoubt(reason) } else { search.wentBack(reason) }
-        return farewell
+        if hasEntered, search.loss == nil { exitInDoubt(reason) } else { search.wentBack(reason) }
+        return exitReason
     }
 
     /// Exits, because the brokers started on the assumption that their logs were complete. Until then, the peer that
     /// reported the loss is refused, so none of their messages reach it. The next run starts in doubt.
-    private func endInDoubt(_ reason: String) {
-        guard farewell == nil else { return }
-        farewell = reason
+    private func exitInDoubt(_ reason: String) {
+        guard exitReason == nil else { return }
+        exitReason = reason
         storage.directory.distrust { [logger] _ in
             logger.endProcess("\(reason). Start the node again: it catches up with the others before it takes part")
         }

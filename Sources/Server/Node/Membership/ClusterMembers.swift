@@ -17,7 +17,7 @@ final class ClusterMembers: @unchecked Sendable {
         var list: MemberList
         /// The nodes that gossip knew at the last update.
         var seen: [Member] = []
-        var strangers = SplitBrainDetector()
+        var splitBrain = SplitBrainDetector()
     }
 
     private let own: NodeID
@@ -66,7 +66,7 @@ final class ClusterMembers: @unchecked Sendable {
     var list: MemberList { known.withLock { $0.list } }
     var seen: [Member] { known.withLock { $0.seen } }
     /// The names of nodes that should be in this cluster but run as a separate one (split brain).
-    var strangers: [String] { known.withLock { $0.strangers.names } }
+    var splitBrain: [String] { known.withLock { $0.splitBrain.names } }
 
     /// True if this node is a member of the cluster.
     var hasThisNode: Bool { known.withLock { known in known.list.nodes.contains { $0.id == own } } }
@@ -144,7 +144,7 @@ final class ClusterMembers: @unchecked Sendable {
             return
         }
         let list = self.list
-        lookForStrangers(seen, list)
+        checkForSplitBrain(seen, list)
         // The mesh knows only one node of each name, and members come first.
         let returned = alive.filter { member in
             list.former.contains { $0.id == member.node } && !list.nodes.contains { $0.name == member.metadata.name }
@@ -154,14 +154,14 @@ final class ClusterMembers: @unchecked Sendable {
         setPeers(list)
     }
 
-    private func lookForStrangers(_ seen: [Member], _ list: MemberList) {
-        var strangers = known.withLock { $0.strangers }
-        let before = strangers.names
-        strangers.see(seen, list, at: MonotonicClock.now()) { name in
+    private func checkForSplitBrain(_ seen: [Member], _ list: MemberList) {
+        var splitBrain = known.withLock { $0.splitBrain }
+        let before = splitBrain.names
+        splitBrain.see(seen, list, at: MonotonicClock.now()) { name in
             hasSeeds || addresses.listed.contains { $0.id == name }
         }
-        known.withLock { [strangers] in $0.strangers = strangers }
-        guard strangers.names != before, let problem = SplitBrainDetector.problem(strangers.names, own: name(of: own))
+        known.withLock { [splitBrain] in $0.splitBrain = splitBrain }
+        guard splitBrain.names != before, let problem = SplitBrainDetector.problem(splitBrain.names, own: name(of: own))
         else {
             return
         }

@@ -23,7 +23,7 @@ final class NodeGossip: @unchecked Sendable {
     private let node: NodeRuntime
     private let runtimes: [ShardRuntime]
     private let limit: Int
-    private var nextLook = Instant.zero
+    private var nextCheck = Instant.zero
     /// The number of client connections of each shard, at the last count.
     private let connections: RankedLock<[Int]>
     private let isDraining = RankedLock(.registry, false)
@@ -136,11 +136,11 @@ final class NodeGossip: @unchecked Sendable {
     // MARK: Membership updates
 
     private func tick(_ now: Instant) {
-        guard now >= nextLook else { return }
-        nextLook = now + NodeGossip.interval
+        guard now >= nextCheck else { return }
+        nextCheck = now + NodeGossip.interval
         let members = gossip.members
         node.members.see(members)
-        tell(now)
+        announce(now)
         let alive = members.filter(\.state.isLive)
         runtimes[0].broker.onNodesSeen(
             alive.map { member in
@@ -161,7 +161,7 @@ final class NodeGossip: @unchecked Sendable {
     }
 
     /// Updates the metadata that this node announces.
-    private func tell(_ now: Instant) {
+    private func announce(_ now: Instant) {
         for (index, runtime) in runtimes.enumerated() {
             runtime.deliver(
                 .call { [self] runtime in

@@ -18,19 +18,21 @@ struct SplitBrainDetector: Sendable {
     /// - Parameter isExpected: whether this node was told that the node of that name is in its cluster.
     mutating func see(_ seen: [Member], _ list: MemberList, at now: Instant, isExpected: (String) -> Bool) {
         known = known.union(list.nodes.map(\.id) + list.former.map(\.id)).intersection(seen.map(\.node))
-        let strangers = seen.filter { member in
+        let foreignNodes = seen.filter { member in
             member.state.isLive && !member.metadata.isJoining && !known.contains(member.node)
                 && isExpected(member.metadata.name)
         }
-        since = Dictionary(strangers.map { ($0.node, since[$0.node] ?? now) }) { first, _ in first }
-        names = strangers.filter { now - (since[$0.node] ?? now) >= SplitBrainDetector.timeout }.map(\.metadata.name)
+        since = Dictionary(foreignNodes.map { ($0.node, since[$0.node] ?? now) }) { first, _ in first }
+        names = foreignNodes.filter { now - (since[$0.node] ?? now) >= SplitBrainDetector.timeout }.map(\.metadata.name)
             .sorted()
     }
 
     /// What is wrong, and what to do. Nil if there are no such nodes.
     static func problem(_ names: [String], own: String) -> String? {
         guard !names.isEmpty else { return nil }
-        return "\(own) and \(names.joined(separator: ", ")) run as different clusters (split brain): stop the nodes whose data you "
-            + "do not need, remove their data directories, and start them with --join HOST:GOSSIP_PORT"
+        return
+            "\(own) and \(names.joined(separator: ", ")) run as different clusters (split brain): stop the nodes "
+            + "whose data you do not need, remove their data directories, "
+            + "and start them with --join HOST:GOSSIP_PORT"
     }
 }

@@ -33,7 +33,7 @@ struct NodeMesh: Sendable {
                 clusterName: configuration.cluster.name,
                 name: own.id,
                 node: storage.identity.node,
-                incarnation: storage.marks.incarnation,
+                incarnation: storage.watermarks.incarnation,
                 secret: Array(configuration.cluster.secret.text.utf8),
                 features: search.introduction.bits
             ),

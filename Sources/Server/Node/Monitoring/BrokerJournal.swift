@@ -69,7 +69,10 @@ struct BrokerJournal: Sendable {
             events.append(kind: "damage", text)
             logger.error("\(text)")
         case .replicaRemains(let group):
-            events.append(kind: "placement", "\(group) was removed here earlier, except for its vote: checking with its leader")
+            events.append(
+                kind: "placement",
+                "\(group) was removed here earlier, except for its vote: checking with its leader"
+            )
             logger.info("remnant of a removed replica", metadata: ["group": "\(group)"])
         case .replicaAdded(let group):
             events.append(kind: "placement", "\(group) is new here and waits for its leader's snapshot")

@@ -398,7 +398,7 @@ package enum NodeMetrics {
             Metric("log_pending_appends", .gauge, "Batches waiting for the disk.") { $0.pendingAppends },
             Metric("disk_free_bytes", .gauge, "Disk space available to the log.") { $0.disk.free },
             Metric("disk_has_room", .gauge, "0 while the node owns no partitions because its disk is full.") {
-                $0.disk.hasRoom ? 1 : 0
+                $0.disk.hasSpace ? 1 : 0
             },
         ]
     }

@@ -93,7 +93,9 @@ package struct NodeReport: NodeReporting {
         let verdicts = shards.map(\.readiness)
         if verdicts.contains(.unplaced) { return .unhealthy(unplaced) }
         for case .cutOff(let reached, let members) in verdicts {
-            return .unhealthy("the node reaches \(reached) of \(members) members of the cluster, which is not a majority")
+            return .unhealthy(
+                "the node reaches \(reached) of \(members) members of the cluster, which is not a majority"
+            )
         }
         var replaying = 0
         for case .replaying(let partitions) in verdicts { replaying += partitions }
@@ -114,9 +116,9 @@ package struct NodeReport: NodeReporting {
     }
 
     /// Cluster-wide problems. They do not affect readiness, because no other node would serve clients better.
-    private static func health(_ shards: [BrokerStatus], strangers: String?) -> StatusReport.Health {
+    private static func health(_ shards: [BrokerStatus], splitBrain: String?) -> StatusReport.Health {
         let missing = shards.missingCopies
-        var problems = strangers.map { [$0] } ?? []
+        var problems = splitBrain.map { [$0] } ?? []
         if shards.contains(where: { $0.placementEpoch == 0 }) { problems.append(unplaced) }
         if let ownerless = ownerless(shards) { problems.append(ownerless) }
         let full = shards.flatMap(\.partitions).count(where: \.lacksRoom)
@@ -129,7 +131,7 @@ package struct NodeReport: NodeReporting {
         return StatusReport.Health(
             problems,
             missingCopies: missing,
-            hasConflict: strangers != nil || !differing.isEmpty,
+            hasConflict: splitBrain != nil || !differing.isEmpty,
             hasFullDisks: full > 0
         )
     }
@@ -233,7 +235,7 @@ package struct NodeReport: NodeReporting {
         report.clusterID = node.storage.directory.record.cluster?.description
         report.health = NodeReport.health(
             reports.map(\.broker),
-            strangers: SplitBrainDetector.problem(node.members.strangers, own: node.name)
+            splitBrain: SplitBrainDetector.problem(node.members.splitBrain, own: node.name)
         )
         report.load = NodeReport.load(reports.map(\.broker), configuration)
         report.roomBytes = partitions.sum(\.roomBytes)

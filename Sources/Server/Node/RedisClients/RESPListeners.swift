@@ -38,7 +38,8 @@ struct RESPListeners: Sendable {
                     }
                 )
             } catch let error as IOError where error.errnoCode == EADDRINUSE && configuration.isRedisOff {
-                // The port is the default, and most likely belongs to the Redis server that this node uses in Redis mode.
+                // The port is the default, and most likely belongs to the Redis server that this node uses in Redis
+                // mode.
                 setup.logger.warning(
                     "nothing serves \(what) here, because another process is using port \(port)",
                     metadata: ["advice": "set resp_port = 0 if this is intended"]

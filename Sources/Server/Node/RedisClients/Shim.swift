@@ -15,7 +15,7 @@ import SWIM
 import SystemOpenSSL
 
 /// A node's RESP server: the state that its shards share, including what they know of the cluster.
-final class Shim: Sendable {
+final class NodeRESPServer: Sendable {
     let node: RESPNode
     let saves: KeySaves
     private let configuration: ClusterConfiguration
@@ -54,13 +54,13 @@ final class Shim: Sendable {
                 entry.user = user
                 audit.commands?.write(entry)
             },
-            auditChannel: Shim.channelAudit(configuration, audit.rooms)
+            auditChannel: NodeRESPServer.channelAudit(configuration, audit.rooms)
         )
-        actions.commandAudit = Shim.commandAudit(configuration, audit, logger)
+        actions.commandAudit = NodeRESPServer.commandAudit(configuration, audit, logger)
         actions.trackedKeys = AtomicCount()
-        actions.refused = Shim.refusalLog(logger, audit.denials)
+        actions.refused = NodeRESPServer.refusalLog(logger, audit.denials)
         node = RESPNode(
-            settings: Shim.settings(configuration, own: own, me),
+            settings: NodeRESPServer.settings(configuration, own: own, me),
             actions: actions,
             now: MonotonicClock.now(),
             wall: WallClock.now()
@@ -211,7 +211,7 @@ final class Shim: Sendable {
     func observe(_ progress: KeyProgress) {
         let replicas = progress.others.map { copy in
             RESPReplication.Replica(
-                id: Shim.name(of: copy.node),
+                id: NodeRESPServer.name(of: copy.node),
                 offset: copy.index,
                 lag: copy.silence.nanoseconds / 1_000_000_000
             )
@@ -224,7 +224,7 @@ final class Shim: Sendable {
         return RESPTopology(
             nodes: state.members.map { member in
                 RESPTopology.Node(
-                    id: Shim.name(of: member.id),
+                    id: NodeRESPServer.name(of: member.id),
                     host: member.host,
                     port: member.port,
                     clusterPort: member.clusterPort,

@@ -269,7 +269,7 @@ final class RedisBridge: Sendable {
             logger.info("circuit breaker", metadata: ["state": "\(state.rawValue)"])
         case .unplaced(let room):
             logger.warning(
-                "a message on the channel of a guaranteed room is not delivered: it has no position in the room's stream",
+                "a message on the channel of a guaranteed room is dropped: it has no position in the room's stream",
                 metadata: ["room": "\(room)", "advice": "publish through a node, or make the room's class best_effort"]
             )
         case .refused(let reason):

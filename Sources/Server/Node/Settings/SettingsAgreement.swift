@@ -12,7 +12,7 @@ import Primitives
 final class SettingsAgreement: Sendable {
     static let file = "settings"
     /// An outdated file may differ in hundreds of namespaces.
-    private static let shownMost = 20
+    private static let shownMax = 20
 
     private let known: RankedLock<AgreedSettings?>
     private let own: SharedSettings
@@ -62,7 +62,7 @@ final class SettingsAgreement: Sendable {
     var warnings: [String] {
         guard let agreed = known.withLock({ $0 })?.settings else { return [] }
         let differences = own.differences(from: agreed)
-        var warnings = differences.filter { $0.values != nil }.prefix(SettingsAgreement.shownMost).map { difference in
+        var warnings = differences.filter { $0.values != nil }.prefix(SettingsAgreement.shownMax).map { difference in
             "\(name): \(difference.text(in: path)). It takes effect when more than half of all nodes have started "
                 + "with it"
         }
@@ -73,14 +73,14 @@ final class SettingsAgreement: Sendable {
                     + "this node follows it"
             )
         }
-        let hidden = differences.count - others.count - SettingsAgreement.shownMost
+        let hidden = differences.count - others.count - SettingsAgreement.shownMax
         if hidden > 0 { warnings.append("\(name): \(path) differs in \(hidden) more settings") }
         return warnings
     }
 
     private static func list(_ names: [String]) -> String {
-        let more = names.count - shownMost
-        return names.prefix(shownMost).joined(separator: ", ") + (more > 0 ? " and \(more) more" : "")
+        let more = names.count - shownMax
+        return names.prefix(shownMax).joined(separator: ", ") + (more > 0 ? " and \(more) more" : "")
     }
 }
 

@@ -87,7 +87,7 @@ final class ShardRuntime: @unchecked Sendable {
             loop: shard,
             broker: broker.hub
         )
-        resp = RESPShard(node: node.shim.node, loop: shard, broker: broker)
+        resp = RESPShard(node: node.respServer.node, loop: shard, broker: broker)
         descriptors = DescriptorWatch(limit: node.setup.descriptorLimit, logger: node.logger)
         gateway.descriptorCeiling = descriptors.ceiling
         gateway.lastDescriptor = descriptors.last
@@ -141,12 +141,12 @@ final class ShardRuntime: @unchecked Sendable {
         guard now >= nextOwnership else { return }
         nextOwnership = now + .milliseconds(50)
         let owners = broker.keyOwnerships()
-        let shim = node.shim
-        shim.observe(owners, at: now)
-        shim.saves.observe(shard: shard.index, changes: broker.keyChanges, isBlocked: appends.isBlocked)
-        if let progress = broker.keyProgress(0) { shim.observe(progress) }
+        let respServer = node.respServer
+        respServer.observe(owners, at: now)
+        respServer.saves.observe(shard: shard.index, changes: broker.keyChanges, isBlocked: appends.isBlocked)
+        if let progress = broker.keyProgress(0) { respServer.observe(progress) }
         guard shard.index == 0 else { return }
-        shim.observe(node.members.list.nodes, seen: node.members.seen, peers: broker.peerStatus)
+        respServer.observe(node.members.list.nodes, seen: node.members.seen, peers: broker.peerStatus)
     }
 
     func post(_ message: Message) { node.inboxes.post(message, to: shard.index) }
@@ -176,7 +176,7 @@ final class ShardRuntime: @unchecked Sendable {
         case .entriesRead(let token, let entries): broker.onEntriesRead(token: token, entries)
         case .snapshotSaved(let group, let index, let bytes):
             broker.onSnapshotSaved(group: group, index: index, bytes: bytes)
-            node.shim.saves.ended(group, isGood: bytes != nil)
+            node.respServer.saves.ended(group, isGood: bytes != nil)
         case .stateEncoded(let group, let index, let bytes):
             broker.onStateEncoded(group: group, index: index, bytes)
         case .stateDigested(let group, let index, let digest):
@@ -299,7 +299,9 @@ final class ShardRuntime: @unchecked Sendable {
     }
 
     private func save(_ state: SnapshotState, of group: GroupID, _ descriptor: SnapshotDescriptor) {
-        if case .keys(let keys) = state { node.shim.saves.began(group, changes: keys.keyspace.statistics.changes) }
+        if case .keys(let keys) = state {
+            node.respServer.saves.began(group, changes: keys.keyspace.statistics.changes)
+        }
         let bytes = RankedLock(.registry, 0)
         node.writer.saveSnapshot(group: group, descriptor: descriptor) { take in
             state.encode { piece in

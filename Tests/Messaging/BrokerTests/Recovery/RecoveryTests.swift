@@ -198,7 +198,7 @@ import Testing
         var copies: [SurvivingReplica] = []
         for (group, restored) in disk {
             let genesis = group.partition.flatMap { control?.genesis?.replicas(of: $0) }
-            var reader = try CopyReader(group, restored, base: Membership(voters: genesis ?? Self.ids))
+            var reader = try ReplicaReader(group, restored, base: Membership(voters: genesis ?? Self.ids))
             try reader.read(restored.entries)
             #expect(reader.isAtEnd)
             if group == .control { control = reader.control }

@@ -78,7 +78,8 @@ import Testing
             logger: logger
         )
         let gateway = GatewayConfiguration(setup, node: id, shard: 0)
-        return "\(broker) \(gateway) \(LogSettings(configuration)) \(Shim.settings(configuration, own: own, id))"
+        return
+            "\(broker) \(gateway) \(LogSettings(configuration)) \(NodeRESPServer.settings(configuration, own: own, id))"
     }
 
     /// Values as they would stand in an environment variable.

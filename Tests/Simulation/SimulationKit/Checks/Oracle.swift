@@ -120,7 +120,7 @@ final class Oracle {
             let key = EntryKey(index: entry.index, term: entry.term)
             if known[Int(group.rawValue)][key] != entry {
                 simulation.fail(
-                    "node \(node.id), \(group): entry \(entry.index) of term \(entry.term) differs from what was written"
+                    "node \(node.id), \(group): entry \(entry.index) of term \(entry.term) differs from the original"
                 )
             }
         }
@@ -421,8 +421,8 @@ final class Oracle {
 
     /// Now and then compares a replica's state with the others' at the same index.
     func sample(_ node: SimulatedNode, simulation: Simulation) {
-        guard simulation.sampleChance.chance(1, in: 8) else { return }
-        let partition = PartitionID(UInt32(simulation.sampleChance.below(UInt64(owners.count))))
+        guard simulation.sampleRandom.chance(1, in: 8) else { return }
+        let partition = PartitionID(UInt32(simulation.sampleRandom.below(UInt64(owners.count))))
         compare(node, partition, simulation: simulation)
     }
 

@@ -6,7 +6,7 @@ import Raft
 extension Simulation {
     /// Alters a log on one node's disk, and waits until it matches the other replicas again. The node may be the owner.
     func changeLog() -> Bool {
-        guard latestControl?.featureLevel ?? 1 >= 3 else { return true }
+        guard latestControl?.featureLevel ?? 1 >= FeatureLevel.replicaComparison else { return true }
         func length(_ partition: Int) -> UInt64 {
             // Entries that any replica has dropped are not compared.
             let group = GroupID(partition: PartitionID(UInt32(partition)))
@@ -17,7 +17,7 @@ extension Simulation {
         else { return true }
         let members = replicas(of: partition)
         // Prefer an already damaged node, because two bad replicas could form a majority.
-        let victim = members.first { nodes[Int($0.rawValue) - 1].wasTampered } ?? faultChance.pick(members)
+        let victim = members.first { nodes[Int($0.rawValue) - 1].wasTampered } ?? faultRandom.pick(members)
         let group = GroupID(partition: PartitionID(UInt32(partition)))
         changedLog = (victim, group)
         trace.line(now) { "changed \(victim)'s log of partition \(partition)" }

@@ -51,7 +51,7 @@ extension Simulation {
         if let planner, !wait(.seconds(20), "scheduled messages are published", { planner.isServed }) { return }
         if options.hasTables, !awaitTables() { return }
         if options.changesLog, !changeLog() { return }
-        if options.restoresMajority, !turnMajorityBack() { return }
+        if options.restoresMajority, !rollBackMajority() { return }
         readBack()
     }
 
@@ -282,7 +282,7 @@ extension Simulation {
 
     private func judge(_ logs: FinalLogs) {
         for client in clients { client.finish() }
-        judgeKeys()
+        checkKeys()
         var options = CheckOptions()
         options.gapPolicy = .belowFloor
         // The oracle has already reported any illegal epoch change.

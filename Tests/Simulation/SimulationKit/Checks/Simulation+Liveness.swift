@@ -28,10 +28,10 @@ extension Simulation {
         }
         var chosen = nodes.indices.filter { !nodes[$0].isOutside }
         var order = chosen
-        faultChance.shuffle(&order)
+        faultRandom.shuffle(&order)
         for index in order {
             let rest = chosen.filter { $0 != index }
-            if isEnough(rest), faultChance.chance(3, in: 4) { chosen = rest }
+            if isEnough(rest), faultRandom.chance(3, in: 4) { chosen = rest }
         }
         core = chosen
         wasChanging = latestControl.map(isPlaced) != true
@@ -63,10 +63,10 @@ extension Simulation {
     func abandon(_ node: SimulatedNode) {
         node.isAbandoned = true
         let others = nodes.indices.filter { $0 != node.index }
-        switch faultChance.below(4) {
+        switch faultRandom.below(4) {
         case 0:
             resume(node)
-            crash(node, .powerCut, isSilent: faultChance.chance(1, in: 2))
+            crash(node, .powerCut, isSilent: faultRandom.chance(1, in: 2))
         case 1: pause(node)
         case 2:
             // The node can receive but not send.

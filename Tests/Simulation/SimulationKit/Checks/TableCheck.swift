@@ -14,7 +14,7 @@ struct TableCheck {
 
     /// The offset of each key's publication, by room.
     private(set) var tables: [RoomName: [[UInt8]: UInt64]] = [:]
-    private(set) var letters: Set<ArraySlice<UInt8>> = []
+    private(set) var deadLettered: Set<ArraySlice<UInt8>> = []
 
     static func configure(_ settings: inout BrokerSettings) {
         settings.lifecycleRoom = lifecycle
@@ -45,7 +45,7 @@ struct TableCheck {
         let text = String(decoding: body.payload, as: UTF8.self)
         guard let key = body.key else {
             let message = body.payload.firstRange(of: #""pub":"#.utf8).map { body.payload[$0.upperBound...] } ?? []
-            return letters.insert(message).inserted ? nil : "duplicate dead letter: \(text)"
+            return deadLettered.insert(message).inserted ? nil : "duplicate dead letter: \(text)"
         }
         defer { TableCheck.apply(publication, to: &tables[room, default: [:]]) }
         guard room == TableCheck.lifecycle, !text.contains("node_down") else { return nil }
@@ -79,7 +79,7 @@ extension Simulation {
                 && browsers.allSatisfy(\.isSubscribed)
         }
         guard areEqual, wait(.seconds(7), "the lifecycle room knows who is there", isExact) else { return false }
-        sometimes.note(.deadLetter, oracle.tables.letters.count)
+        sometimes.note(.deadLetter, oracle.tables.deadLettered.count)
         return wait(.seconds(10), "the mirror has the keys") { Set(rows(TableCheck.mirror).keys) == keyNames }
     }
 

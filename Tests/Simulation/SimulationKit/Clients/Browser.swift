@@ -45,23 +45,23 @@ final class Browser: Client, StreamClient {
     override func windDown() { isStopped = true }
     var isSubscribed: Bool { phase == .subscribed }
 
-    private var chance: Xoshiro256 {
-        get { simulation.browserChance }
-        set { simulation.browserChance = newValue }
+    private var random: Xoshiro256 {
+        get { simulation.browserRandom }
+        set { simulation.browserRandom = newValue }
     }
 
     private func step() {
         guard !isStuck || !isStopped else { return leave() }
         if phase == .away {
             dial()
-        } else if !isStopped, simulation.swarm.operations.contains(.resubscribe), chance.chance(1, in: 20) {
+        } else if !isStopped, simulation.swarm.operations.contains(.resubscribe), random.chance(1, in: 20) {
             leave()
-        } else if !isStopped, simulation.swarm.operations.contains(.slowSubscriber), chance.chance(1, in: 10) {
-            slowUntil = simulation.now + chance.milliseconds(20...400)
-        } else if !isStopped, let connection, chance.chance(1, in: 40) {
+        } else if !isStopped, simulation.swarm.operations.contains(.slowSubscriber), random.chance(1, in: 10) {
+            slowUntil = simulation.now + random.milliseconds(20...400)
+        } else if !isStopped, let connection, random.chance(1, in: 40) {
             drain(connection)
         }
-        after(chance.around(.milliseconds(30)) + .milliseconds(1)) { [unowned self] in step() }
+        after(random.around(.milliseconds(30)) + .milliseconds(1)) { [unowned self] in step() }
     }
 
     /// Briefly drains the node's clients.
@@ -70,11 +70,11 @@ final class Browser: Client, StreamClient {
             $0.browsers.retire()
             _ = $0.browsers.move(.max)
         }
-        simulation.atEdge(of: connection, after: chance.milliseconds(5...100)) { $0.browsers.serve() }
+        simulation.atEdge(of: connection, after: random.milliseconds(5...100)) { $0.browsers.serve() }
     }
 
     var readingPause: Interval {
-        let pause = chance.microseconds(20...2000)
+        let pause = random.microseconds(20...2000)
         return !isStopped && slowUntil > simulation.now ? slowUntil - simulation.now + pause : pause
     }
 
@@ -88,14 +88,14 @@ final class Browser: Client, StreamClient {
         response = HTTPResponseParser()
         frames = FrameParser(role: .client, maxMessageSize: 1 << 20)
         rest = []
-        simulation.atEdge(of: connection, after: chance.microseconds(20...1500)) {
+        simulation.atEdge(of: connection, after: random.microseconds(20...1500)) {
             made.accepted(by: $0.browsers.accept(made, isShort: false, isLast: false))
         }
         var request: [UInt8] = []
         key = ClientHandshake.appendRequest(
             host: "simulated",
             target: "/connection/websocket",
-            nonce: (0..<16).map { _ in UInt8(truncatingIfNeeded: chance.next()) },
+            nonce: (0..<16).map { _ in UInt8(truncatingIfNeeded: random.next()) },
             to: &request
         )
         made.submit(request)
@@ -107,14 +107,14 @@ final class Browser: Client, StreamClient {
     private func leave() {
         guard let stream else { return }
         let made = stream.connection
-        if chance.chance(1, in: 2) {
+        if random.chance(1, in: 2) {
             var frame: [UInt8] = []
             FrameWriter.appendClose(.normal, mask: MaskingKey(rawValue: 7), to: &frame)
             stream.submit(frame)
         }
         ended(stream)
         made.leave()
-        simulation.atEdge(of: made, after: chance.milliseconds(1...300)) { _ in stream.peerIsGone() }
+        simulation.atEdge(of: made, after: random.milliseconds(1...300)) { _ in stream.peerIsGone() }
     }
 
     override func disconnected(_ connection: Connection) {

@@ -57,7 +57,7 @@ class Client {
         number = UInt32(simulation.clients.count + 1)
     }
 
-    func draw() -> UInt64 { simulation.clientChance.next() }
+    func draw() -> UInt64 { simulation.clientRandom.next() }
 
     /// Connects to a running node that clients may use, preferring a different one. Returns nil if there is none.
     func connect() -> Connection? {
@@ -65,11 +65,11 @@ class Client {
             simulation.nodes[$0].isRunning && !simulation.nodes[$0].isAbandoned
         }
         guard !candidates.isEmpty else { return nil }
-        let node = simulation.nodes[simulation.clientChance.pick(candidates)]
+        let node = simulation.nodes[simulation.clientRandom.pick(candidates)]
         let made = Connection(
             number: simulation.nextConnection,
             node: node.index,
-            shard: Int(simulation.clientChance.below(UInt64(node.brokers.count))),
+            shard: Int(simulation.clientRandom.below(UInt64(node.brokers.count))),
             life: node.life,
             client: self
         )
@@ -84,14 +84,14 @@ class Client {
         guard let left = connection else { return }
         connection = nil
         left.leave()
-        let delay: Interval = isAbrupt ? .milliseconds(simulation.clientChance.pick(100...800)) : .microseconds(50)
+        let delay: Interval = isAbrupt ? .milliseconds(simulation.clientRandom.pick(100...800)) : .microseconds(50)
         post(.close(left), over: left, after: delay)
     }
 
     /// Sends a request over the connection.
     func request(_ body: @escaping (Broker, SessionID) -> Void) {
         guard let connection, !connection.isClosed else { return }
-        post(.request(connection, body), over: connection, after: simulation.clientChance.microseconds(20...1500))
+        post(.request(connection, body), over: connection, after: simulation.clientRandom.microseconds(20...1500))
     }
 
     private func post(_ event: NodeEvent, over connection: Connection, after delay: Interval) {

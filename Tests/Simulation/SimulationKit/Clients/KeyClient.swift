@@ -41,18 +41,18 @@ final class KeyClient: Client {
     private var lookedAt = Instant.zero
 
     override init(_ simulation: Simulation) {
-        let chance = simulation.clientChance.below(6)
+        let random = simulation.clientRandom.below(6)
         role =
-            switch chance {
-            case 0, 1: .register("r\(simulation.clientChance.below(2))")
-            case 2, 3: .counter("c\(simulation.clientChance.below(2))")
+            switch random {
+            case 0, 1: .register("r\(simulation.clientRandom.below(2))")
+            case 2, 3: .counter("c\(simulation.clientRandom.below(2))")
             case 4: .pusher
             default: .popper
             }
-        if simulation.swarm.broker.keyMemory.bytes > 0, simulation.clientChance.chance(1, in: 3) { role = .filler }
+        if simulation.swarm.broker.keyMemory.bytes > 0, simulation.clientRandom.chance(1, in: 3) { role = .filler }
         let keepsKeys = simulation.swarm.broker.keyAck == .quorum && simulation.swarm.broker.keyMemory.bytes == 0
-        if simulation.swarm.agreesOnTime, keepsKeys, simulation.clientChance.chance(1, in: 4) { role = .leaser }
-        most = simulation.clientChance.pick(10...40) * (role.isLeaser ? 5 : 1)
+        if simulation.swarm.agreesOnTime, keepsKeys, simulation.clientRandom.chance(1, in: 4) { role = .leaser }
+        most = simulation.clientRandom.pick(10...40) * (role.isLeaser ? 5 : 1)
         super.init(simulation)
     }
 
@@ -77,10 +77,10 @@ final class KeyClient: Client {
 
     private func step() {
         guard !isStopped else { return }
-        if simulation.clientChance.chance(1, in: 15), pending == nil { disconnect(isAbrupt: true) }
-        if pending?.ticket != nil, simulation.clientChance.chance(1, in: 40) { leave() }
+        if simulation.clientRandom.chance(1, in: 15), pending == nil { disconnect(isAbrupt: true) }
+        if pending?.ticket != nil, simulation.clientRandom.chance(1, in: 40) { leave() }
         if pending == nil, asked < most { ask() }
-        after(simulation.clientChance.around(simulation.swarm.publishSpacing) + .microseconds(300)) { [unowned self] in
+        after(simulation.clientRandom.around(simulation.swarm.publishSpacing) + .microseconds(300)) { [unowned self] in
             step()
         }
     }
@@ -95,18 +95,18 @@ final class KeyClient: Client {
         var waits = false
         switch role {
         case .register(let key):
-            if simulation.clientChance.chance(1, in: 2) {
+            if simulation.clientRandom.chance(1, in: 2) {
                 let value = simulation.nextMessage
                 simulation.nextMessage += 1
                 line = ["SET", key, String(value)]
                 row = simulation.note(key, .set(value), of: self)
             } else {
                 line = ["GET", key]
-                isReadOnly = simulation.clientChance.chance(3, in: 4)
+                isReadOnly = simulation.clientRandom.chance(3, in: 4)
                 row = simulation.note(key, .get, of: self)
             }
         case .counter(let key):
-            if simulation.clientChance.chance(3, in: 4) {
+            if simulation.clientRandom.chance(3, in: 4) {
                 line = ["INCR", key]
                 row = simulation.note(key, .increment, of: self)
             } else {
@@ -120,20 +120,20 @@ final class KeyClient: Client {
             simulation.pushed.insert(value)
             line = ["RPUSH", "list", String(value)]
         case .popper:
-            line = ["BLPOP", "list", simulation.clientChance.chance(1, in: 2) ? "0" : "0.3"]
+            line = ["BLPOP", "list", simulation.clientRandom.chance(1, in: 2) ? "0" : "0.3"]
             waits = true
         case .filler:
-            let key = "filler\(simulation.clientChance.below(60))"
-            isReadOnly = simulation.clientChance.chance(1, in: 4)
+            let key = "filler\(simulation.clientRandom.below(60))"
+            isReadOnly = simulation.clientRandom.chance(1, in: 4)
             let value = String(repeating: "x", count: 1000)
-            let life = String(simulation.clientChance.pick(500...60_000))
+            let life = String(simulation.clientRandom.pick(500...60_000))
             line = isReadOnly ? ["GET", key] : ["SET", key, value, "PX", life]
         case .leaser:
             if let lease, lease.begun != nil {
                 line = ["GET", lease.key]
-                isReadOnly = simulation.clientChance.chance(3, in: 4)
+                isReadOnly = simulation.clientRandom.chance(3, in: 4)
             } else {
-                let life = simulation.clientChance.pick(800...2500)
+                let life = simulation.clientRandom.pick(800...2500)
                 let key = "lease\(number)-\(command)"
                 lease = Lease(key: key, life: .milliseconds(UInt64(life)), asked: simulation.now)
                 line = ["SET", key, "1", "PX", String(life)]
@@ -215,7 +215,7 @@ final class KeyClient: Client {
             if text.hasPrefix("*2"), lines.count > 4, let value = UInt64(lines[4]) { simulation.pop(value) }
             return
         }
-        if case .leaser = role { judgeLease(text) }
+        if case .leaser = role { checkLease(text) }
         guard let row else { return }
         simulation.keyOperations[row].operation.returned = simulation.now
         var value: UInt64?
@@ -225,7 +225,7 @@ final class KeyClient: Client {
         simulation.keyOperations[row].operation.result = value
     }
 
-    private func judgeLease(_ reply: String) {
+    private func checkLease(_ reply: String) {
         guard let lease else { return }
         guard let begun = lease.begun else {
             self.lease?.begun = simulation.now
@@ -279,7 +279,7 @@ extension Simulation {
 
     /// Checks that every key's history is linearizable. If an owner was lost with writes that it had acknowledged
     /// early, checks only that every value read was written at some point.
-    func judgeKeys() {
+    func checkKeys() {
         for node in nodes {
             noteKeysAhead(node, isDying: node.isAbandoned)
             for broker in node.brokers where broker.status().keys.uses.evicted > 0 { sometimes.note(.keyEvicted) }
@@ -287,7 +287,7 @@ extension Simulation {
         if swarm.keyPartitions > 0, swarm.broker.keyAck == .owner {
             sometimes.note(mayLackKeys ? .keyAnsweredEarly : .keyKeptEarly)
         }
-        guard !mayLackKeys else { return judgeLossyKeys() }
+        guard !mayLackKeys else { return checkLossyKeys() }
         for value in poppedTwice.sorted() { fail("\(value) was popped twice") }
         var histories: [KeyHistory] = []
         for (key, operation) in keyOperations {
@@ -305,7 +305,7 @@ extension Simulation {
 }
 
 extension Simulation {
-    private func judgeLossyKeys() {
+    private func checkLossyKeys() {
         var written: [String: Set<UInt64>] = [:]
         var increments: [String: UInt64] = [:]
         for (key, operation) in keyOperations {

@@ -42,9 +42,9 @@ final class LockClient: Client {
         pending = nil
         let pause =
             switch role {
-            case .holder: simulation.clientChance.milliseconds(holdsLock ? 15...40 : 5...60)
-            case .watcher: simulation.clientChance.milliseconds(1...4)
-            case .slow: simulation.clientChance.milliseconds(50...400)
+            case .holder: simulation.clientRandom.milliseconds(holdsLock ? 15...40 : 5...60)
+            case .watcher: simulation.clientRandom.milliseconds(1...4)
+            case .slow: simulation.clientRandom.milliseconds(50...400)
             }
         after(pause) { [unowned self] in ask() }
     }
@@ -63,7 +63,7 @@ final class LockClient: Client {
             simulation.nextMessage += 1
             send([["SET", key, String(value), "NX", "PX", life], ["GET", "slow"]], key, .lock(value))
         case .watcher: send([["GET", key]], key, .get)
-        case .slow where simulation.clientChance.chance(1, in: 4): send([["MGET", key] + padding], key, .get)
+        case .slow where simulation.clientRandom.chance(1, in: 4): send([["MGET", key] + padding], key, .get)
         case .slow:
             send([["MSET", "slow", String((simulation.now + LockClient.slowTime).nanoseconds)] + padding], key, nil)
         }

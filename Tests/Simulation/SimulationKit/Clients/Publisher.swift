@@ -52,7 +52,7 @@ final class Publisher: Client {
         self.kind = kind
         self.room = RoomName(room)
         roomNumber = simulation.history.rooms.number(of: room)
-        window = simulation.clientChance.pick([1, 1, 3, 5])
+        window = simulation.clientRandom.pick([1, 1, 3, 5])
         partition = PartitionID(self.room.slot * UInt32(simulation.swarm.partitions) / HashSlot.count)
         // A gateway's stream is forgotten after ten minutes of log time, and a clock that jumps an hour is past that.
         isOrdered = !simulation.swarm.faults.contains(.clockJump) || simulation.swarm.agreesOnTime
@@ -80,14 +80,14 @@ final class Publisher: Client {
     private func step() {
         guard !isStopped || !open.isEmpty else { return }
         if !isStopped, simulation.swarm.operations.contains(.producerRestart), kind == .stamped,
-            simulation.clientChance.chance(1, in: 200)
+            simulation.clientRandom.chance(1, in: 200)
         {
             restartProducer()
         }
-        if simulation.clientChance.chance(1, in: 100) { change() }
+        if simulation.clientRandom.chance(1, in: 100) { change() }
         if !isStopped, open.count < window { create() }
         send()
-        var pause = simulation.clientChance.around(simulation.swarm.publishSpacing) + .microseconds(100)
+        var pause = simulation.clientRandom.around(simulation.swarm.publishSpacing) + .microseconds(100)
         // All publishers of an expiring room pause together, long enough for it to be deleted.
         let rest = Publisher.round - simulation.now.nanoseconds % Publisher.round
         if !isStopped, open.isEmpty, simulation.swarm.mayEnd(room.description), rest < Publisher.rest {
@@ -102,7 +102,7 @@ final class Publisher: Client {
             ownerChanges: simulation.oracle.ownerChanges[Int(partition.rawValue)]
         )
         simulation.nextMessage += 1
-        if kind == .stamped, epoch > 1, confirmedEpoch == epoch, simulation.clientChance.chance(1, in: 20) {
+        if kind == .stamped, epoch > 1, confirmedEpoch == epoch, simulation.clientRandom.chance(1, in: 20) {
             // A zombie process of the previous generation publishes again.
             message.epoch = epoch - 1
             message.sequence = 1_000_000
@@ -137,7 +137,7 @@ final class Publisher: Client {
     private func transmit(_ message: Message, _ command: UInt64) {
         let filling = String(
             repeating: "x",
-            count: Int(simulation.clientChance.below(UInt64(simulation.swarm.payload)))
+            count: Int(simulation.clientRandom.below(UInt64(simulation.swarm.payload)))
         )
         let payload = Array(#"{"n":\#(message.number),"x":"\#(filling)"}"#.utf8)
         let body = MessageBody(payload: payload[...]).encoded()
@@ -167,7 +167,7 @@ final class Publisher: Client {
     /// Switches to another connection without waiting for outstanding replies.
     private func change() {
         for row in open.indices.reversed() where open[row].command != nil { end(row, .info) }
-        disconnect(isAbrupt: simulation.clientChance.chance(1, in: 2))
+        disconnect(isAbrupt: simulation.clientRandom.chance(1, in: 2))
     }
 
     override func disconnected(_ connection: Connection) {

@@ -22,21 +22,21 @@ final class Reader: Client {
     private func step() {
         guard !isStopped else { return }
         if pending == nil { ask() }
-        after(simulation.clientChance.around(.milliseconds(20)) + .microseconds(500)) { [unowned self] in step() }
+        after(simulation.clientRandom.around(.milliseconds(20)) + .microseconds(500)) { [unowned self] in step() }
     }
 
     private func ask() {
-        if simulation.clientChance.chance(1, in: 10) { disconnect(isAbrupt: false) }
+        if simulation.clientRandom.chance(1, in: 10) { disconnect(isAbrupt: false) }
         guard connection ?? connect() != nil else { return }
-        let room = simulation.clientChance.pick(rooms)
+        let room = simulation.clientRandom.pick(rooms)
         let command = command()
         let operations = simulation.swarm.operations
         let isHistory =
             operations.contains(.readHistory)
-            && (!operations.contains(.readHead) || simulation.clientChance.chance(1, in: 2))
-        let since = isHistory ? simulation.clientChance.below(200) : nil
-        let isReverse = isHistory && simulation.clientChance.chance(1, in: 3)
-        let limit = isHistory ? Int(simulation.clientChance.pick([1, 5, 30])) : 0
+            && (!operations.contains(.readHead) || simulation.clientRandom.chance(1, in: 2))
+        let since = isHistory ? simulation.clientRandom.below(200) : nil
+        let isReverse = isHistory && simulation.clientRandom.chance(1, in: 3)
+        let limit = isHistory ? Int(simulation.clientRandom.pick([1, 5, 30])) : 0
         pending = (command, room, simulation.now, isReverse ? nil : since, isReverse, limit)
         request { broker, session in
             broker.hub.history(

@@ -3,7 +3,8 @@ import Primitives
 import RESP
 import RESPServer
 
-/// An application with a Redis client library. It speaks RESP to some node, and uses per-connection features: pipelines, transactions, WATCH, and commands that block.
+/// An application with a Redis client library. It speaks RESP to some node, and uses per-connection features:
+/// pipelines, transactions, WATCH, and commands that block.
 final class RedisClient: Client, StreamClient {
     enum Role: CaseIterable {
         /// Sends several increments in one write.
@@ -39,7 +40,7 @@ final class RedisClient: Client, StreamClient {
 
     init(_ simulation: Simulation, _ role: Role) {
         self.role = role
-        most = simulation.redisChance.pick(10...30)
+        most = simulation.redisRandom.pick(10...30)
         super.init(simulation)
     }
 
@@ -56,20 +57,20 @@ final class RedisClient: Client, StreamClient {
         "\(role), waits for \(request.map { "\($0.commands - $0.replies.count)" } ?? "no") replies"
     }
 
-    private var chance: Xoshiro256 {
-        get { simulation.redisChance }
-        set { simulation.redisChance = newValue }
+    private var random: Xoshiro256 {
+        get { simulation.redisRandom }
+        set { simulation.redisRandom = newValue }
     }
 
     private func step() {
         guard !isStopped else { return }
-        if chance.chance(1, in: 30) {
+        if random.chance(1, in: 30) {
             leave()
-        } else if let connection, chance.chance(1, in: 40) {
+        } else if let connection, random.chance(1, in: 40) {
             drain(connection)
         }
         if request == nil, asked < most { ask() }
-        after(chance.around(simulation.swarm.publishSpacing) + .microseconds(300)) { [unowned self] in step() }
+        after(random.around(simulation.swarm.publishSpacing) + .microseconds(300)) { [unowned self] in step() }
     }
 
     /// Briefly drains the node's clients.
@@ -78,7 +79,7 @@ final class RedisClient: Client, StreamClient {
             $0.redis.retire()
             _ = $0.redis.move(.max)
         }
-        simulation.atEdge(of: connection, after: chance.milliseconds(5...100)) { $0.redis.serve() }
+        simulation.atEdge(of: connection, after: random.milliseconds(5...100)) { $0.redis.serve() }
     }
 
     // MARK: Connection
@@ -89,7 +90,7 @@ final class RedisClient: Client, StreamClient {
         stream = made
         parser = RESPReplyParser()
         rest = []
-        simulation.atEdge(of: connection, after: chance.microseconds(20...1500)) {
+        simulation.atEdge(of: connection, after: random.microseconds(20...1500)) {
             let listener = RESPListenerSettings(kind: .standalone, port: 6379)
             made.accepted(by: $0.redis.accept(made, listener, address: "10.0.0.1:1", isShort: false))
         }
@@ -102,7 +103,7 @@ final class RedisClient: Client, StreamClient {
         let made = stream.connection
         ended(stream)
         made.leave()
-        simulation.atEdge(of: made, after: chance.milliseconds(1...300)) { _ in stream.peerIsGone() }
+        simulation.atEdge(of: made, after: random.milliseconds(1...300)) { _ in stream.peerIsGone() }
     }
 
     override func disconnected(_ connection: Connection) {
@@ -119,7 +120,7 @@ final class RedisClient: Client, StreamClient {
     }
 
     var readingPause: Interval {
-        chance.chance(1, in: 20) ? chance.milliseconds(5...50) : chance.microseconds(20...2000)
+        random.chance(1, in: 20) ? random.milliseconds(5...50) : random.microseconds(20...2000)
     }
 
     private func send(_ commands: [[String]], _ done: @escaping ([RESPValue]) -> Void) {
@@ -157,7 +158,9 @@ final class RedisClient: Client, StreamClient {
         if self.stream === stream { rest = Array(taken[position...]) }
     }
 
-    /// Prefixes of errors that guarantee that the command did not run: no reachable owner or a drain, full disks, a blocked command interrupted by a drain, a transaction with a rejected command, and a command that some nodes do not support yet.
+    /// Prefixes of errors that guarantee that the command did not run: no reachable owner or a drain, full disks, a
+    /// blocked command interrupted by a drain, a transaction with a rejected command, and a command that some nodes do
+    /// not support yet.
     private static let refusals = ["LOADING", "MISCONF", "UNBLOCKED", "EXECABORT", "TRYAGAIN"]
 
     private func take(_ reply: RESPValue) {
@@ -185,7 +188,7 @@ final class RedisClient: Client, StreamClient {
         asked += 1
         switch role {
         case .pipeline: count()
-        case .transaction: if chance.chance(1, in: 3) { readPair() } else { raisePair() }
+        case .transaction: if random.chance(1, in: 3) { readPair() } else { raisePair() }
         case .watcher: readWatched()
         case .popper: waitForOne()
         case .cacher: if isTracking { readToKeep() } else { track() }
@@ -204,9 +207,10 @@ final class RedisClient: Client, StreamClient {
         simulation.keyOperations[row].operation.result = UInt64(value)
     }
 
-    /// Half of the counters are incremented by a script. It also writes the time and a random number, which would make replicas diverge if scripts were not deterministic.
+    /// Half of the counters are incremented by a script. It also writes the time and a random number, which would make
+    /// replicas diverge if scripts were not deterministic.
     private func increment(_ key: String) -> [String] {
-        guard chance.chance(1, in: 2) else { return ["INCR", key] }
+        guard random.chance(1, in: 2) else { return ["INCR", key] }
         let script = """
             redis.call('SET', KEYS[2], math.random(1000000) .. ' ' .. redis.call('TIME')[2])
             return redis.call('INCR', KEYS[1])
@@ -275,9 +279,9 @@ final class RedisClient: Client, StreamClient {
     }
 
     private func readToKeep() {
-        let key = chance.pick(["piped", "left", "right", "watched"])
+        let key = random.pick(["piped", "left", "right", "watched"])
         // After a write, a read goes through the log.
-        let writes = chance.chance(1, in: 2) ? [["INCR", "unread"]] : []
+        let writes = random.chance(1, in: 2) ? [["INCR", "unread"]] : []
         send(writes + [["GET", key]]) { _ in }
     }
 
@@ -289,7 +293,7 @@ final class RedisClient: Client, StreamClient {
     }
 
     private func waitForOne() {
-        send([["BLPOP", "list", chance.chance(1, in: 2) ? "0" : "0.3"]]) { [unowned self] replies in
+        send([["BLPOP", "list", random.chance(1, in: 2) ? "0" : "0.3"]]) { [unowned self] replies in
             guard let pair = replies[0].elements, pair.count == 2, let value = pair[1].number else { return }
             simulation.pop(UInt64(value))
             simulation.sometimes.note(.blockedClientServed)

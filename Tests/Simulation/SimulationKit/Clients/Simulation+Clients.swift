@@ -12,21 +12,21 @@ extension Simulation {
         if operations.contains(.stampedPublish) { kinds.append(.stamped) }
         let stored = swarm.rooms.filter { !$0.hasPrefix("be:") }
         for _ in 0..<swarm.publishers {
-            let (kind, room) = (clientChance.pick(kinds), clientChance.pick(stored))
+            let (kind, room) = (clientRandom.pick(kinds), clientRandom.pick(stored))
             // A room that remembers idempotency keys or producers is not deleted.
-            let isPlain = swarm.isLonely(room) || swarm.mayEnd(room) && clientChance.chance(2, in: 3)
+            let isPlain = swarm.isLonely(room) || swarm.mayEnd(room) && clientRandom.chance(2, in: 3)
             clients.append(Publisher(self, isPlain ? .plain : kind, room: room))
         }
         if operations.contains(.subscribe) {
             for _ in 0..<swarm.subscribers {
-                let isConsumer = operations.contains(.consume) && clientChance.chance(1, in: 3)
-                let room = clientChance.pick(stored.filter { !swarm.isLonely($0) })
+                let isConsumer = operations.contains(.consume) && clientRandom.chance(1, in: 3)
+                let room = clientRandom.pick(stored.filter { !swarm.isLonely($0) })
                 clients.append(Subscriber(self, room: room, isConsumer: isConsumer && !swarm.mayEnd(room)))
             }
         }
         if operations.contains(.subscribe) {
             for _ in 0..<2 {
-                clients.append(Browser(self, room: browserChance.pick(stored.filter { !swarm.isLonely($0) })))
+                clients.append(Browser(self, room: browserRandom.pick(stored.filter { !swarm.isLonely($0) })))
             }
         }
         if operations.contains(.bestEffort) {
@@ -38,12 +38,12 @@ extension Simulation {
         }
         if operations.contains(.keys) {
             for _ in 0...swarm.subscribers { clients.append(KeyClient(self)) }
-            for role in RedisClient.Role.allCases where redisChance.chance(1, in: 2) {
+            for role in RedisClient.Role.allCases where redisRandom.chance(1, in: 2) {
                 for _ in 0..<2 { clients.append(RedisClient(self, role)) }
             }
         }
         if options.hasPresence {
-            let rooms = ["be:hall", clientChance.pick(stored.filter { !swarm.isLonely($0) })]
+            let rooms = ["be:hall", clientRandom.pick(stored.filter { !swarm.isLonely($0) })]
             for number in 0..<8 { clients.append(Visitor(self, room: rooms[number % 2])) }
         }
         if options.hasLocks {
@@ -56,7 +56,7 @@ extension Simulation {
             clients.append(Browser(self, room: stored[0], isStuck: true))
         }
         for client in clients {
-            after(clientChance.microseconds(0...50_000)) { client.begin() }
+            after(clientRandom.microseconds(0...50_000)) { client.begin() }
         }
     }
 }

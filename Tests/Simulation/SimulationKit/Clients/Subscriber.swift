@@ -38,7 +38,7 @@ final class Subscriber: Client {
         self.isConsumer = isConsumer
         isStored = !room.hasPrefix("be:")
         roomNumber = simulation.history.rooms.number(of: room)
-        window = simulation.clientChance.pick([1, 4, 100])
+        window = simulation.clientRandom.pick([1, 4, 100])
         super.init(simulation)
     }
 
@@ -52,14 +52,14 @@ final class Subscriber: Client {
         case .away: subscribe()
         case .asking: break
         case .subscribed:
-            if !isStopped, simulation.swarm.operations.contains(.resubscribe), simulation.clientChance.chance(1, in: 15)
+            if !isStopped, simulation.swarm.operations.contains(.resubscribe), simulation.clientRandom.chance(1, in: 15)
             {
                 leave()
             } else if isConsumer {
                 acknowledge()
             }
         }
-        after(simulation.clientChance.around(isStopped ? .milliseconds(8) : .milliseconds(25)) + .milliseconds(1)) {
+        after(simulation.clientRandom.around(isStopped ? .milliseconds(8) : .milliseconds(25)) + .milliseconds(1)) {
             [unowned self] in step()
         }
     }
@@ -80,7 +80,7 @@ final class Subscriber: Client {
         } else if let last, isStored {
             options.recover = Position(epoch: epoch, offset: last)
         } else {
-            options.fromBeginning = startsAtBeginning || simulation.clientChance.chance(1, in: 2)
+            options.fromBeginning = startsAtBeginning || simulation.clientRandom.chance(1, in: 2)
         }
         phase = .asking(command)
         asked = (simulation.now, options.recover != nil)
@@ -99,16 +99,16 @@ final class Subscriber: Client {
     /// Disconnects, cleanly or abruptly, or just unsubscribes.
     private func leave() {
         phase = .away
-        guard simulation.clientChance.chance(1, in: 3), let connection, connection.session != nil else {
-            return disconnect(isAbrupt: simulation.clientChance.chance(1, in: 2))
+        guard simulation.clientRandom.chance(1, in: 3), let connection, connection.session != nil else {
+            return disconnect(isAbrupt: simulation.clientRandom.chance(1, in: 2))
         }
         let room = room
         request { broker, session in _ = broker.hub.unsubscribe(session, room: room) }
     }
 
     private func acknowledge() {
-        guard let last, last > acknowledged, simulation.clientChance.chance(2, in: 3) else { return }
-        let offset = acknowledged + 1 + simulation.clientChance.below(last - acknowledged)
+        guard let last, last > acknowledged, simulation.clientRandom.chance(2, in: 3) else { return }
+        let offset = acknowledged + 1 + simulation.clientRandom.below(last - acknowledged)
         acknowledge(offset)
     }
 
@@ -169,7 +169,7 @@ final class Subscriber: Client {
         guard phase == .asking(command) else { return nil }
         guard case .success(let answer) = result else {
             phase = .away
-            if simulation.clientChance.chance(1, in: 2) { disconnect(isAbrupt: false) }
+            if simulation.clientRandom.chance(1, in: 2) { disconnect(isAbrupt: false) }
             return nil
         }
         phase = .subscribed
@@ -297,11 +297,11 @@ final class Subscriber: Client {
         if isFull, isStored, !publications.isEmpty { return (last ?? 0) + 1 }
         for publication in publications {
             if isStored, simulation.isFaultPhase, simulation.swarm.operations.contains(.slowSubscriber),
-                simulation.clientChance.chance(1, in: 40)
+                simulation.clientRandom.chance(1, in: 40)
             {
                 isFull = true
                 let connection = connection
-                after(simulation.clientChance.milliseconds(1...150)) { [unowned self] in
+                after(simulation.clientRandom.milliseconds(1...150)) { [unowned self] in
                     guard let connection, self.connection === connection, isFull else { return }
                     request { [unowned self] broker, session in
                         isFull = false

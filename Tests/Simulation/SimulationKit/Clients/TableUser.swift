@@ -25,16 +25,16 @@ final class TableUser: Client {
         if connection == nil, connect() != nil {
             (picture, rows, position) = (nil, [:], nil)
             read(after: [])
-        } else if !isStopped, simulation.clientChance.chance(1, in: 30) {
+        } else if !isStopped, simulation.clientRandom.chance(1, in: 30) {
             disconnect(isAbrupt: true)
         } else if !isStopped {
             change()
         }
-        after(simulation.clientChance.around(.milliseconds(20)) + .milliseconds(1)) { [unowned self] in step() }
+        after(simulation.clientRandom.around(.milliseconds(20)) + .milliseconds(1)) { [unowned self] in step() }
     }
 
     private func change() {
-        guard !simulation.clientChance.chance(1, in: 100) else {
+        guard !simulation.clientRandom.chance(1, in: 100) else {
             return request { broker, _ in broker.hub.perform(.nobody, .clearTable(TableUser.room)) }
         }
         var message = MessageBody(payload: Array("1".utf8)[...])

@@ -27,14 +27,14 @@ final class Visitor: Client {
     private func step() {
         if connection == nil {
             arrive()
-        } else if !isStopped, simulation.clientChance.chance(1, in: 5 * UInt64(number)) {
-            disconnect(isAbrupt: simulation.clientChance.chance(1, in: 2))
+        } else if !isStopped, simulation.clientRandom.chance(1, in: 5 * UInt64(number)) {
+            disconnect(isAbrupt: simulation.clientRandom.chance(1, in: 2))
         } else if picture == nil, !isAsking {
             isAsking = true
             let query = PresenceQuery(room: room, limit: PresenceQuery.limitMax)
             request { $0.hub.presence(RequestToken(session: $1, command: 0), query: query) }
         }
-        after(simulation.clientChance.around(.milliseconds(25)) + .milliseconds(1)) { [unowned self] in step() }
+        after(simulation.clientRandom.around(.milliseconds(25)) + .milliseconds(1)) { [unowned self] in step() }
     }
 
     private func arrive() {

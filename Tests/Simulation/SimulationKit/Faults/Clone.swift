@@ -35,10 +35,12 @@ final class Clone {
 /// Two processes with one identity, and how their peers respond.
 extension Simulation {
     /// Takes a disk image, or starts a process from the last image. The original may be running, cut off or down.
-    func copyDisk() {
+    func cloneDisk() {
         let node = nodes[fragileNode]
         guard let image = node.image else { return takeImage(of: node) }
-        guard clone == nil, let control = latestControl, control.featureLevel >= 3, mayGoBack(node) else { return }
+        guard clone == nil, let control = latestControl, control.featureLevel >= FeatureLevel.doubtfulVotes,
+            mayRollBack(node)
+        else { return }
         node.image = nil
         node.wasCloned = true
         var directory = image.directory
@@ -92,7 +94,7 @@ extension Simulation {
             return fail("a clone of node \(clone.node.id) refuses \(peer.id): \(reason)")
         }
         // The newer link replaces that of a process that was silent.
-        drop(peer.index, clone.node.index, tellFirst: .zero, tellSecond: networkChance.microseconds(0...2000))
+        drop(peer.index, clone.node.index, tellFirst: .zero, tellSecond: networkRandom.microseconds(0...2000))
         peer.duplicates.accept(clone.process)
         clone.links[peer.index] = peer.life
         clone.search.meet(peer.name, peer.id, theirs)

@@ -30,16 +30,16 @@ final class Planner: Client {
     private func step() {
         guard !isStopped else { return }
         if connection != nil || connect() != nil { schedule() }
-        after(simulation.clientChance.around(.milliseconds(20)) + .milliseconds(1)) { [unowned self] in step() }
+        after(simulation.clientRandom.around(.milliseconds(20)) + .milliseconds(1)) { [unowned self] in step() }
     }
 
     private func schedule() {
         let message = Planner.firstNumber + UInt64(fates.count)
-        let (id, delay) = (Array("\(message)".utf8), simulation.clientChance.below(1500))
+        let (id, delay) = (Array("\(message)".utf8), simulation.clientRandom.below(1500))
         let body = MessageBody(payload: Array(#"{"n":\#(message)}"#.utf8)[...]).encoded()
         send(.schedule(Planner.room, ScheduledMessage(id: id, due: 0, body: body), delay: delay), about: message)
-        guard simulation.clientChance.chance(1, in: 4) else { return }
-        after(.milliseconds(delay - min(delay, simulation.clientChance.below(30)))) { [unowned self] in
+        guard simulation.clientRandom.chance(1, in: 4) else { return }
+        after(.milliseconds(delay - min(delay, simulation.clientRandom.below(30)))) { [unowned self] in
             guard case .promised = fates[message], connection != nil else { return }
             send(.cancel(Planner.room, id: id), about: message)
         }

@@ -8,9 +8,9 @@ import Raft
 extension Simulation {
     func scheduleFault() {
         guard !swarm.faults.isEmpty else { return }
-        after(faultChance.around(swarm.faultSpacing) + .milliseconds(1)) { [unowned self] in
+        after(faultRandom.around(swarm.faultSpacing) + .milliseconds(1)) { [unowned self] in
             guard isFaultPhase else { return }
-            inject(faultChance.pick(swarm.faults))
+            inject(faultRandom.pick(swarm.faults))
             scheduleFault()
         }
     }
@@ -33,7 +33,7 @@ extension Simulation {
         clone = nil
     }
 
-    private func someNode() -> SimulatedNode { faultChance.pick(nodes.filter { !$0.isOutside }) }
+    private func someNode() -> SimulatedNode { faultRandom.pick(nodes.filter { !$0.isOutside }) }
 
     func inject(_ fault: Fault) {
         trace.note(20, now.nanoseconds, UInt64(fault.rawValue))
@@ -42,25 +42,25 @@ extension Simulation {
         case .kill: die(someNode(), .kill)
         case .powerCut: die(someNode(), .powerCut)
         case .blackout:
-            for node in nodes where faultChance.chance(3, in: 4) { die(node, .powerCut) }
+            for node in nodes where faultRandom.chance(3, in: 4) { die(node, .powerCut) }
         case .dieInStorage:
             let node = someNode()
             guard node.isRunning else { return }
-            if faultChance.chance(1, in: 2) {
-                node.disk.faults.powerOffAt = node.disk.operations + Int(faultChance.below(12))
+            if faultRandom.chance(1, in: 2) {
+                node.disk.faults.powerOffAt = node.disk.operations + Int(faultRandom.below(12))
             } else {
-                node.disk.faults.failSyncAfter = Int(faultChance.below(4))
+                node.disk.faults.failSyncAfter = Int(faultRandom.below(4))
                 node.disk.faults.syncError = EIO
             }
             node.isSyncBroken = true
         case .pause:
             let node = someNode()
             pause(node)
-            until(faultChance.milliseconds(50...1500)) { [unowned self] in resume(node) }
+            until(faultRandom.milliseconds(50...1500)) { [unowned self] in resume(node) }
         case .split:
             var order = Array(nodes.indices)
-            faultChance.shuffle(&order)
-            let size = Int(faultChance.below(UInt64(nodes.count)))
+            faultRandom.shuffle(&order)
+            let size = Int(faultRandom.below(UInt64(nodes.count)))
             cutBetween(Array(order.prefix(size)), Array(order.dropFirst(size)), both: true)
         case .isolate:
             let node = someNode().index
@@ -68,44 +68,44 @@ extension Simulation {
         case .oneWay:
             let node = someNode().index
             let others = nodes.indices.filter { $0 != node }
-            if faultChance.chance(1, in: 2) {
+            if faultRandom.chance(1, in: 2) {
                 cutBetween([node], others, both: false)
             } else {
                 cutBetween(others, [node], both: false)
             }
         case .blackhole:
             let (a, b) = somePair()
-            cutBetween([a], [b], both: faultChance.chance(1, in: 2))
+            cutBetween([a], [b], both: faultRandom.chance(1, in: 2))
         case .reset:
             let (a, b) = somePair()
             reset(a, b)
         case .slowLink:
             let (a, b) = somePair()
             let row = network.link(a, b)
-            network.directions[row].slowness = faultChance.pick([4, 20, 100])
-            until(faultChance.milliseconds(100...2000)) { [unowned self] in network.directions[row].slowness = 1 }
+            network.directions[row].slowness = faultRandom.pick([4, 20, 100])
+            until(faultRandom.milliseconds(100...2000)) { [unowned self] in network.directions[row].slowness = 1 }
         case .swizzle: swizzle()
         case .diskStall:
             let node = someNode()
-            node.stalledUntil = now + faultChance.milliseconds(100...1500)
+            node.stalledUntil = now + faultRandom.milliseconds(100...1500)
             sometimes.note(.diskStalled)
             until(.zero) {}
         case .diskFull:
             let node = someNode()
-            if !node.isSyncBroken, faultChance.chance(1, in: 2) {
+            if !node.isSyncBroken, faultRandom.chance(1, in: 2) {
                 // Delayed allocation: only the sync finds the disk full.
-                node.disk.faults.failSyncAfter = Int(faultChance.below(4))
+                node.disk.faults.failSyncAfter = Int(faultRandom.below(4))
                 node.disk.faults.syncError = ENOSPC
             }
-            node.disk.faults.capacity = node.disk.usedBytes + Int(faultChance.below(4000))
-            until(faultChance.milliseconds(100...1200)) { node.disk.faults.capacity = nil }
+            node.disk.faults.capacity = node.disk.usedBytes + Int(faultRandom.below(4000))
+            until(faultRandom.milliseconds(100...1200)) { node.disk.faults.capacity = nil }
         case .bitFlip: flipBits()
         case .clockJump:
             // Until it has raised its feature level, a cluster relies on each owner's clock.
-            if swarm.agreesOnTime, latestControl?.featureLevel ?? 1 < 2 { return }
+            if swarm.agreesOnTime, latestControl?.featureLevel ?? 1 < FeatureLevel.pulses { return }
             var node = someNode()
             let hour: Int64 = 3_600_000
-            var offset = faultChance.pick([-hour, -1000, 0, 1000, hour])
+            var offset = faultRandom.pick([-hour, -1000, 0, 1000, hour])
             let wrong = nodes.filter { $0.wallOffset != 0 && $0 !== node }
             if swarm.agreesOnTime, (wrong.count + 1) * 2 >= swarm.nodes {
                 // Correct one clock first, because two that change at the same moment could form a majority.
@@ -119,8 +119,8 @@ extension Simulation {
         case .leave: leave()
         case .rearrange: rearrange()
         case .resign: resign(someNode())
-        case .turnBack: turnBack()
-        case .copyDisk: copyDisk()
+        case .rollBack: rollBack()
+        case .cloneDisk: cloneDisk()
         }
     }
 
@@ -130,7 +130,7 @@ extension Simulation {
         let led = node.brokers.map(\.leadershipsToHandOver).reduce(0, +)
         for broker in node.brokers { broker.resign() }
         let brokers = node.brokers
-        until(faultChance.milliseconds(100...3000)) { [unowned self] in
+        until(faultRandom.milliseconds(100...3000)) { [unowned self] in
             let isSame = node.isRunning && zip(brokers, node.brokers).allSatisfy { $0 === $1 }
             guard isSame else { return }
             let left = brokers.map(\.leadershipsToHandOver).reduce(0, +)
@@ -141,14 +141,14 @@ extension Simulation {
 
     private func somePair() -> (Int, Int) {
         let a = someNode().index
-        let b = (a + 1 + Int(faultChance.below(UInt64(nodes.count - 1)))) % nodes.count
+        let b = (a + 1 + Int(faultRandom.below(UInt64(nodes.count - 1)))) % nodes.count
         return (a, b)
     }
 
     func die(_ node: SimulatedNode, _ death: Death) {
         guard node.isRunning else { return }
-        crash(node, death, isSilent: faultChance.chance(1, in: 4))
-        restart(node, after: faultChance.chance(1, in: 4) ? .microseconds(100) : faultChance.milliseconds(20...1500))
+        crash(node, death, isSilent: faultRandom.chance(1, in: 4))
+        restart(node, after: faultRandom.chance(1, in: 4) ? .microseconds(100) : faultRandom.milliseconds(20...1500))
     }
 
     /// Partitions the network between two sets of nodes. Connections that stay cut may time out and be reset.
@@ -159,9 +159,9 @@ extension Simulation {
                 if both { cut(from: b, to: a) }
             }
         }
-        let length = faultChance.milliseconds(50...2500)
-        if faultChance.chance(1, in: 2) {
-            let timeout = faultChance.milliseconds(20...1000)
+        let length = faultRandom.milliseconds(50...2500)
+        if faultRandom.chance(1, in: 2) {
+            let timeout = faultRandom.milliseconds(20...1000)
             after(timeout) { [unowned self] in
                 for a in left {
                     for b in right where !network.isOpen(a, b) { reset(a, b) }
@@ -180,11 +180,11 @@ extension Simulation {
 
     /// Clogs some nodes one after the other and lets them go in another order (FoundationDB's swizzle).
     private func swizzle() {
-        var chosen = nodes.indices.filter { _ in faultChance.chance(1, in: 2) }
+        var chosen = nodes.indices.filter { _ in faultRandom.chance(1, in: 2) }
         for node in chosen {
-            after(faultChance.milliseconds(0...300)) { [unowned self] in
+            after(faultRandom.milliseconds(0...300)) { [unowned self] in
                 guard isFaultPhase else { return }
-                cutBetween([node], nodes.indices.filter { $0 != node }, both: faultChance.chance(1, in: 2))
+                cutBetween([node], nodes.indices.filter { $0 != node }, both: faultRandom.chance(1, in: 2))
             }
         }
         chosen.removeAll()
@@ -200,35 +200,35 @@ extension Simulation {
         let targets = files.filter { $0 != newest && (node.disk.bytes(of: $0)?.isEmpty == false) }
         guard !targets.isEmpty else { return }
         node.wasTampered = true
-        for _ in 0...faultChance.below(3) {
-            let file = faultChance.pick(targets)
+        for _ in 0...faultRandom.below(3) {
+            let file = faultRandom.pick(targets)
             let count = node.disk.bytes(of: file)?.count ?? 1
-            let byte = Int(faultChance.below(UInt64(count)))
-            node.disk.flipBit(of: file, byte: byte, bit: Int(faultChance.below(8)))
+            let byte = Int(faultRandom.below(UInt64(count)))
+            node.disk.flipBit(of: file, byte: byte, bit: Int(faultRandom.below(8)))
             trace.line(now) { "node \(node.id): bit flipped in \(file) at \(byte)" }
         }
-        if faultChance.chance(2, in: 3) { die(node, .kill) }
+        if faultRandom.chance(2, in: 3) { die(node, .kill) }
     }
 
     /// Disrupts leaders right after their election, when Raft's subtle rules matter.
     private func churn() {
         for node in nodes where node.isRunning && !node.isPaused {
-            guard faultChance.chance(1, in: 2) else { continue }
+            guard faultRandom.chance(1, in: 2) else { continue }
             let leads = (0...swarm.allPartitions).contains { row in
                 let id = GroupID(rawValue: UInt32(row))
                 return node.broker(of: id).raftNode(id)?.role == .leader
             }
             guard leads else { continue }
-            switch faultChance.below(4) {
+            switch faultRandom.below(4) {
             case 0: die(node, .kill)
-            case 1: pause(node); until(faultChance.milliseconds(150...700)) { [unowned self] in resume(node) }
+            case 1: pause(node); until(faultRandom.milliseconds(150...700)) { [unowned self] in resume(node) }
             case 2: cutBetween([node.index], nodes.indices.filter { $0 != node.index }, both: false)
             default: cutBetween(nodes.indices.filter { $0 != node.index }, [node.index], both: true)
             }
         }
         // Strike again during the next election.
-        if faultChance.chance(2, in: 3) {
-            after(faultChance.milliseconds(30...400)) { [unowned self] in
+        if faultRandom.chance(2, in: 3) {
+            after(faultRandom.milliseconds(30...400)) { [unowned self] in
                 if isFaultPhase { churn() }
             }
         }

@@ -10,7 +10,7 @@ struct DiskImage {
     let directory: SimulatedDirectory
     let starts: UInt64
     let history: StartHistory
-    let marks: [UInt8]
+    let watermarks: [UInt8]
     /// The node's `life` at that time, and the last record that it had written.
     let life: UInt32
     let written: UInt64
@@ -25,30 +25,30 @@ extension Simulation {
             directory: node.directory,
             starts: node.starts,
             history: node.history,
-            marks: node.savedMarks,
+            watermarks: node.savedWatermarks,
             life: node.life,
             written: store.progress.written
         )
     }
 
     /// Restores some nodes from their images, and takes the images that are missing.
-    func turnBack() {
+    func rollBack() {
         let lacking = nodes.filter { $0.image == nil }
         var order = nodes.filter { $0.image != nil && $0.isRunning }
         for node in lacking { takeImage(of: node) }
         // Older members do not understand the messages of a node in doubt.
-        guard latestControl?.featureLevel ?? 1 >= 3 else { return }
-        faultChance.shuffle(&order)
-        var left = faultChance.pick([1, 2, 3])
-        for node in order where left > 0 && mayGoBack(node) {
+        guard latestControl?.featureLevel ?? 1 >= FeatureLevel.doubtfulVotes else { return }
+        faultRandom.shuffle(&order)
+        var left = faultRandom.pick([1, 2, 3])
+        for node in order where left > 0 && mayRollBack(node) {
             left -= 1
-            turnBack(node)
+            rollBack(node)
         }
     }
 
     /// Each group has to keep a majority that has lost nothing. Otherwise, acknowledged entries may legitimately be
     /// lost and rooms begin new epochs, and the oracle allows neither.
-    func mayGoBack(_ node: SimulatedNode) -> Bool {
+    func mayRollBack(_ node: SimulatedNode) -> Bool {
         // A node that has not noticed its rollback yet depends on the watermarks that all its peers store.
         guard !nodes.contains(where: \.isUnaware), let control = latestControl, let table = control.placement,
             let genesis = control.genesis
@@ -64,7 +64,7 @@ extension Simulation {
         }
     }
 
-    private func turnBack(_ node: SimulatedNode) {
+    private func rollBack(_ node: SimulatedNode) {
         guard let image = node.image else { return }
         let (starts, isBlockwise) = (node.starts, clone == nil && isKnownBeyond(image, node))
         if nodes.contains(where: { $0 !== node && $0.isInDoubt }) { sometimes.note(.severalTurnedBack) }
@@ -77,13 +77,13 @@ extension Simulation {
         } else if isBlockwise {
             // Nothing on the disk shows it, and the node is not told.
             node.isUnaware = true
-            if faultChance.chance(1, in: 2) { node.directory.reboot() }
+            if faultRandom.chance(1, in: 2) { node.directory.reboot() }
         } else {
             node.directory.overwriteFiles()
         }
         sometimes.note(.turnedBack)
         trace.line(now) { "node \(node.id): the disk is restored from an image, block by block: \(node.isUnaware)" }
-        restart(node, after: faultChance.milliseconds(20...1500))
+        restart(node, after: faultRandom.milliseconds(20...1500))
     }
 
     /// All others have saved a watermark of the node that is newer than the image. Without that, nobody can notice a
@@ -91,7 +91,7 @@ extension Simulation {
     private func isKnownBeyond(_ image: DiskImage, _ node: SimulatedNode) -> Bool {
         nodes.allSatisfy { peer in
             guard peer !== node else { return true }
-            guard let mark = PeerWatermarks(decoding: peer.savedMarks)[node.id] else { return false }
+            guard let mark = PeerWatermarks(decoding: peer.savedWatermarks)[node.id] else { return false }
             return (UInt32(truncatingIfNeeded: mark.incarnation), mark.record) > (image.life, image.written)
         }
     }

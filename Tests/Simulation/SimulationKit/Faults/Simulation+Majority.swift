@@ -17,14 +17,14 @@ extension Simulation {
     }
 
     /// The history checker then finds what is lost within an epoch, and positions that have two messages.
-    func turnMajorityBack() -> Bool {
+    func rollBackMajority() -> Bool {
         var members = nodes.filter { $0.isRunning && latestControl?.member($0.id) != nil }
-        faultChance.shuffle(&members)
-        let count = faultChance.pick([members.count / 2 + 1, members.count])
+        faultRandom.shuffle(&members)
+        let count = faultRandom.pick([members.count / 2 + 1, members.count])
         let restored = members.prefix(count)
         addPlainPublishers()
         for node in restored {
-            run(until: now + faultChance.milliseconds(1...200))
+            run(until: now + faultRandom.milliseconds(1...200))
             takeImage(of: node)
         }
         for client in clients { client.windDown() }
@@ -38,7 +38,7 @@ extension Simulation {
             guard let image = node.image else { preconditionFailure("a member of a quiet cluster has an image") }
             node.restore(image)
             node.directory.overwriteFiles()
-            restart(node, after: faultChance.milliseconds(20...1500))
+            restart(node, after: faultRandom.milliseconds(20...1500))
         }
         guard wait(.seconds(120), "the restored cluster is quiet", { isQuiet }) else { return false }
         run(until: now + swarm.broker.ownersInterval * 2)

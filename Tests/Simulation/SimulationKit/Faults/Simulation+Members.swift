@@ -27,22 +27,22 @@ extension Simulation {
     /// Most clusters start on the current version, and the rest on an earlier release.
     static func firstLevel(_ seed: UInt64, _ options: SimulationOptions) -> UInt16 {
         let newest = FeatureLevel.newest
-        guard !options.changesLog, !options.turnsBack, !options.restoresMajority else { return newest }
+        guard !options.changesLog, !options.rollsBack, !options.restoresMajority else { return newest }
         // The assertions of later levels would crash the process before the checker finds a planted bug.
         guard options.planted == nil else { return options.hasLocks ? newest : 1 }
-        var chance = Xoshiro256(seed: SplitMix64.mix(~seed))
-        return chance.chance(1, in: 4) ? UInt16(chance.pick(1...Int(newest) - 1)) : newest
+        var random = Xoshiro256(seed: SplitMix64.mix(~seed))
+        return random.chance(1, in: 4) ? UInt16(random.pick(1...Int(newest) - 1)) : newest
     }
 
     /// Schedules a rolling upgrade to the current version.
     func scheduleUpgrade() {
         guard options.planted == nil else { return }
-        let old = nodes.filter { $0.program < FeatureLevel.newest }
+        let old = nodes.filter { $0.supportedLevel < FeatureLevel.newest }
         for (place, node) in old.enumerated() {
             let time = swarm.faultPhase.nanoseconds / 2 * UInt64(place + 1) / UInt64(old.count)
             after(Interval(nanoseconds: time)) { [unowned self] in
                 trace.line(now) { "node \(node.id) is upgraded" }
-                node.program = FeatureLevel.newest
+                node.supportedLevel = FeatureLevel.newest
                 guard node.isRunning else { return }
                 crash(node, .kill)
                 restart(node, after: .milliseconds(50))
@@ -65,18 +65,18 @@ extension Simulation {
         guard let control = latestControl else { return }
         let members = control.members.filter { !$0.isLeaving }
         guard members.count > swarm.nodes else { return }
-        request(.setLeaving(faultChance.pick(members).id, true))
+        request(.setLeaving(faultRandom.pick(members).id, true))
     }
 
     /// An operator moves a partition, changes a weight or rebalances.
     func rearrange() {
         guard let control = latestControl,
-            let member = control.members.first.map({ _ in faultChance.pick(control.members) })
+            let member = control.members.first.map({ _ in faultRandom.pick(control.members) })
         else { return }
-        switch faultChance.below(4) {
-        case 0: request(.setWeight(member.id, UInt8(1 + faultChance.below(3))))
+        switch faultRandom.below(4) {
+        case 0: request(.setWeight(member.id, UInt8(1 + faultRandom.below(3))))
         case 1: request(.rebalance)
-        default: request(.move(PartitionID(UInt32(faultChance.below(UInt64(swarm.allPartitions)))), member.id))
+        default: request(.move(PartitionID(UInt32(faultRandom.below(UInt64(swarm.allPartitions)))), member.id))
         }
     }
 
@@ -85,13 +85,13 @@ extension Simulation {
         let able = nodes.filter { $0.isRunning && !$0.isPaused }
         guard !able.isEmpty else { return }
         trace.line(now) { "operator: \(request)" }
-        let node = faultChance.pick(able)
+        let node = faultRandom.pick(able)
         node.brokers[0].requestControl(1, request)
         drain(node)
     }
 
     /// Kills a node that the control group has removed. It may never learn of that itself, since its peers refuse it.
-    func letGo(_ node: SimulatedNode) -> Bool {
+    func stopIfRemoved(_ node: SimulatedNode) -> Bool {
         guard let control = latestControl, control.version > 0 else { return false }
         if control.member(node.id) != nil {
             if !node.hasBelonged, node.isSpare { sometimes.note(.nodeJoined) }

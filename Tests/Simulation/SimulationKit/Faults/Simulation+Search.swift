@@ -92,22 +92,22 @@ extension Simulation {
     // MARK: Watermarks
 
     /// Sends the node's watermark to its reachable peers, and saves theirs. Called on every tick.
-    func exchangeMarks(_ node: SimulatedNode) {
-        guard now >= node.nextMark, let store = node.store else { return }
-        node.nextMark = now + DiskWatermark.interval
+    func exchangeWatermarks(_ node: SimulatedNode) {
+        guard now >= node.nextWatermark, let store = node.store else { return }
+        node.nextWatermark = now + DiskWatermark.interval
         let mark = DiskWatermark(incarnation: node.process.incarnation, record: store.durableLSN)
         for peer in nodes where peer !== node && peer.isRunning && !peer.isPaused {
             guard network.pairs[network.pair(node.index, peer.index)].isConnected,
                 network.directions[network.link(node.index, peer.index)].cuts == 0
             else { continue }
-            peer.marks.hear(mark, from: node.id)
+            peer.watermarks.hear(mark, from: node.id)
         }
-        if let bytes = node.marks.takeUnsaved(at: now) { node.savedMarks = bytes }
+        if let bytes = node.watermarks.takeUnsaved(at: now) { node.savedWatermarks = bytes }
     }
 
     /// Describes the loss that the peer's watermark reveals on the node's disk, if any.
     func lack(of node: SimulatedNode, knownBy peer: SimulatedNode) -> String? {
-        guard options.planted != .trustOldDisk, let known = peer.marks[node.id] else { return nil }
+        guard options.planted != .trustOldDisk, let known = peer.watermarks[node.id] else { return nil }
         return node.history.compare(known).map { "\(DuplicateCheck.wentBack): \($0)" }
     }
 

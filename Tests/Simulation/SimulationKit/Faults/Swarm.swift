@@ -39,22 +39,22 @@ struct Swarm {
     /// A majority of the clocks is correct at all times, so TTLs are accurate despite clock jumps.
     var agreesOnTime: Bool
 
-    init(chance: inout Xoshiro256, options: SimulationOptions) {
-        nodes = chance.pick([1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7])
-        let needsThree = options.isLiveness || options.planted != nil || options.changesLog || options.turnsBack
+    init(random: inout Xoshiro256, options: SimulationOptions) {
+        nodes = random.pick([1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7])
+        let needsThree = options.isLiveness || options.planted != nil || options.changesLog || options.rollsBack
         if needsThree { nodes = max(nodes, 3) }
-        partitions = chance.pick([1, 1, 1, 2, 2, 4, 8, 16])
-        let isSharded = partitions > 1 && chance.chance(1, in: 4)
+        partitions = random.pick([1, 1, 1, 2, 2, 4, 8, 16])
+        let isSharded = partitions > 1 && random.chance(1, in: 4)
         // Draw from a copy of the generator, so that the rest of the seed's run is unaffected.
-        var aside = chance
+        var aside = random
         shards = isSharded || aside.chance(1, in: 6) ? (0..<5).map { _ in aside.pick([1, 2, 2, 3, 3, 8, 70]) } : [1]
-        replicationFactor = min(nodes, chance.pick([1, 2, 3, 3, 3, 3, 3, 3]))
+        replicationFactor = min(nodes, random.pick([1, 2, 3, 3, 3, 3, 3, 3]))
         if needsThree { replicationFactor = 3 }
-        namespaces = Swarm.drawNamespaces(&chance)
-        rooms = Swarm.drawRooms(&chance)
+        namespaces = Swarm.drawNamespaces(&random)
+        rooms = Swarm.drawRooms(&random)
 
-        faults = Fault.allCases.filter { $0 != .turnBack && $0 != .copyDisk && chance.chance(1, in: 2) }
-        operations = Operation.allCases.filter { _ in chance.chance(2, in: 3) }
+        faults = Fault.allCases.filter { $0 != .rollBack && $0 != .cloneDisk && random.chance(1, in: 2) }
+        operations = Operation.allCases.filter { _ in random.chance(2, in: 3) }
         if nodes == 1 { faults.removeAll { $0.isBetweenNodes } }
         if replicationFactor < 3 || nodes < 3 { faults.removeAll { $0 == .bitFlip } }
         agreesOnTime = nodes >= 3 && !faults.contains(.leave)
@@ -80,65 +80,65 @@ struct Swarm {
         case .trustOldDisk, .trustCopy, .readAheadOfLog, .stampOnArrival, .ignoreReplay, nil: break
         }
         // No node may leave between an image and its use.
-        if options.turnsBack {
-            faults = [.turnBack, .turnBack, .copyDisk, .kill, .pause, .isolate, .split, .slowLink]
+        if options.rollsBack {
+            faults = [.rollBack, .rollBack, .cloneDisk, .kill, .pause, .isolate, .split, .slowLink]
             // With other faults, a clone's original would rarely stay up long enough for the clone to be refused.
-            if chance.chance(1, in: 4) { faults = [.copyDisk, .slowLink] }
+            if random.chance(1, in: 4) { faults = [.cloneDisk, .slowLink] }
         }
-        if options.planted == nil, faults.contains(.join) { spares = chance.pick([1, 1, 2, 3]) }
-        faultSpacing = chance.pick([.milliseconds(150), .milliseconds(300), .milliseconds(600)])
+        if options.planted == nil, faults.contains(.join) { spares = random.pick([1, 1, 2, 3]) }
+        faultSpacing = random.pick([.milliseconds(150), .milliseconds(300), .milliseconds(600)])
         // A clone takes 4 s to conclude that its original is running.
-        let phases: [UInt64] = options.turnsBack ? [4000, 8000] : [3000, 4000, 6000]
-        faultPhase = options.faultPhase ?? .milliseconds(chance.pick(phases))
-        tick = chance.pick([.milliseconds(10), .milliseconds(20)])
-        latency = chance.pick([.microseconds(100), .microseconds(500), .milliseconds(2), .milliseconds(5)])
-        syncTime = chance.pick([.microseconds(200), .milliseconds(1), .milliseconds(4), .milliseconds(10)])
-        publishers = chance.pick(2...7)
-        subscribers = chance.pick(1...6)
-        publishSpacing = chance.pick([.milliseconds(5), .milliseconds(20), .milliseconds(50)])
-        payload = chance.pick([8, 40, 300])
-        log = Swarm.drawLog(&chance)
-        broker = Swarm.drawBroker(&chance, self: nodes, partitions, replicationFactor, namespaces)
+        let phases: [UInt64] = options.rollsBack ? [4000, 8000] : [3000, 4000, 6000]
+        faultPhase = options.faultPhase ?? .milliseconds(random.pick(phases))
+        tick = random.pick([.milliseconds(10), .milliseconds(20)])
+        latency = random.pick([.microseconds(100), .microseconds(500), .milliseconds(2), .milliseconds(5)])
+        syncTime = random.pick([.microseconds(200), .milliseconds(1), .milliseconds(4), .milliseconds(10)])
+        publishers = random.pick(2...7)
+        subscribers = random.pick(1...6)
+        publishSpacing = random.pick([.milliseconds(5), .milliseconds(20), .milliseconds(50)])
+        payload = random.pick([8, 40, 300])
+        log = Swarm.drawLog(&random)
+        broker = Swarm.drawBroker(&random, self: nodes, partitions, replicationFactor, namespaces)
         if operations.contains(.keys) { keyPartitions = 1 }
         broker.keyPartitions = keyPartitions
-        broker.pollInterval = chance.pick([.milliseconds(100), .milliseconds(500)])
-        broker.waiterLease = chance.pick([.milliseconds(300), .milliseconds(1500)])
-        if options.planted == nil, chance.chance(1, in: 3) { broker.keyAck = .owner }
-        broker.controlInterval = chance.pick([.milliseconds(40), .milliseconds(200)])
-        broker.replaceAfter = chance.pick([.milliseconds(700), Simulation.longAway])
+        broker.pollInterval = random.pick([.milliseconds(100), .milliseconds(500)])
+        broker.waiterLease = random.pick([.milliseconds(300), .milliseconds(1500)])
+        if options.planted == nil, random.chance(1, in: 3) { broker.keyAck = .owner }
+        broker.controlInterval = random.pick([.milliseconds(40), .milliseconds(200)])
+        broker.replaceAfter = random.pick([.milliseconds(700), Simulation.longAway])
         broker.takeNameAfter = .milliseconds(300)
-        broker.parallelSyncs = chance.pick([1, 2, 8])
-        broker.transferRate = chance.pick([20_000, 1 << 20, 64 << 20])
-        broker.catchUpEntries = chance.pick([0, 4, 64])
+        broker.parallelSyncs = random.pick([1, 2, 8])
+        broker.transferRate = random.pick([20_000, 1 << 20, 64 << 20])
+        broker.catchUpEntries = random.pick([0, 4, 64])
         // Evict only keys with a TTL. The keys whose histories are checked have none.
-        if chance.chance(1, in: 3) {
-            let policy: KeyspaceConfiguration.MemoryPolicy = chance.pick([
+        if random.chance(1, in: 3) {
+            let policy: KeyspaceConfiguration.MemoryPolicy = random.pick([
                 .volatileLRU, .volatileLFU, .volatileRandom, .volatileTTL,
             ])
             broker.keyMemory = MemoryLimit(bytes: 60 << 10, policy: policy)
         }
         // With long leases, promises are still open when elections begin.
-        broker.leasePromise = .milliseconds(chance.pick([20, 20, 100, 250]))
+        broker.leasePromise = .milliseconds(random.pick([20, 20, 100, 250]))
         // Depending on this argument count, all commands, most writes or no commands count as slow.
-        broker.slowElements = chance.pick([2, 3, 20_000, 20_000])
-        broker.longApplyBytes = chance.pick([1, 200, 2048])
+        broker.slowElements = random.pick([2, 3, 20_000, 20_000])
+        broker.longApplyBytes = random.pick([1, 200, 2048])
         broker.pendingBytes = aside.pick([4 << 10, 64 << 20, 64 << 20])
         broker.link = LinkLimits(capacity: aside.pick([2 << 10, 64 << 20, 64 << 20]))
         broker.link.smallPayload = 1
-        if options.hasLocks { prepareForLocks(&chance) }
+        if options.hasLocks { prepareForLocks(&random) }
     }
 
     private static let timelyFaults: [Fault] = [.kill, .reset, .resign, .diskStall]
     /// No fault makes owners disagree on the time by more than a few milliseconds.
     var keepsExactTime: Bool { faults.allSatisfy { Swarm.timelyFaults.contains($0) } }
 
-    private mutating func prepareForLocks(_ chance: inout Xoshiro256) {
+    private mutating func prepareForLocks(_ random: inout Xoshiro256) {
         (keyPartitions, broker.keyPartitions) = (1, 1)
         (broker.keyAck, broker.keyMemory) = (.quorum, MemoryLimit())
         broker.slowElements = LockClient.slowArguments
         // Leaves a log to replay.
         (broker.snapshotEntries, broker.snapshotBytes, broker.cleanup) = (1000, 64 << 20, .seconds(3))
-        guard chance.chance(2, in: 3) else { return }
+        guard random.chance(2, in: 3) else { return }
         faults = Swarm.timelyFaults.filter { nodes > 1 || !$0.isBetweenNodes }
         faultSpacing = .milliseconds(900)
     }
@@ -153,38 +153,38 @@ struct Swarm {
         for value in wanted where !list.contains(value) { list.append(value) }
     }
 
-    private static func drawNamespaces(_ chance: inout Xoshiro256) -> NamespaceTable {
+    private static func drawNamespaces(_ random: inout Xoshiro256) -> NamespaceTable {
         NamespaceTable([
             NamespacePolicy(prefix: Array("be:".utf8), deliveryClass: .bestEffort),
-            NamespacePolicy(prefix: Array("few:".utf8), retentionCount: chance.pick([1, 3, 10, 70])),
-            NamespacePolicy(prefix: Array("short:".utf8), retentionMilliseconds: chance.pick([300, 2000])),
-            NamespacePolicy(prefix: Array("small:".utf8), retentionBytes: chance.pick([500, 5000])),
+            NamespacePolicy(prefix: Array("few:".utf8), retentionCount: random.pick([1, 3, 10, 70])),
+            NamespacePolicy(prefix: Array("short:".utf8), retentionMilliseconds: random.pick([300, 2000])),
+            NamespacePolicy(prefix: Array("small:".utf8), retentionBytes: random.pick([500, 5000])),
             NamespacePolicy(deliveryClass: .guaranteed),
         ])
     }
 
-    private static func drawRooms(_ chance: inout Xoshiro256) -> [String] {
+    private static func drawRooms(_ random: inout Xoshiro256) -> [String] {
         var rooms = ["room-0"]
-        for prefix in ["room-", "few:", "short:", "small:", "room-"] where chance.chance(1, in: 2) {
-            for _ in 0...chance.below(2) { rooms.append("\(prefix)\(rooms.count)") }
+        for prefix in ["room-", "few:", "short:", "small:", "room-"] where random.chance(1, in: 2) {
+            for _ in 0...random.below(2) { rooms.append("\(prefix)\(rooms.count)") }
         }
         return rooms
     }
 
-    private static func drawLog(_ chance: inout Xoshiro256) -> LogSettings {
+    private static func drawLog(_ random: inout Xoshiro256) -> LogSettings {
         var log = LogSettings()
-        log.walFileSize = chance.pick([8 << 10, 32 << 10, 128 << 10])
-        log.flushStepBytes = chance.pick([1 << 10, 16 << 10, 1 << 20])
-        log.mergeFanIn = chance.pick([2, 4, 8])
-        log.mergeLimit = chance.pick([16 << 10, 1 << 20])
-        log.spareFiles = chance.pick([0, 1])
-        log.snapshotsKept = chance.pick([1, 2])
-        log.restoreBudget = chance.pick([0, 4 << 10, 64 << 20])
+        log.walFileSize = random.pick([8 << 10, 32 << 10, 128 << 10])
+        log.flushStepBytes = random.pick([1 << 10, 16 << 10, 1 << 20])
+        log.mergeFanIn = random.pick([2, 4, 8])
+        log.mergeLimit = random.pick([16 << 10, 1 << 20])
+        log.spareFiles = random.pick([0, 1])
+        log.snapshotsKept = random.pick([1, 2])
+        log.restoreBudget = random.pick([0, 4 << 10, 64 << 20])
         return log
     }
 
     private static func drawBroker(
-        _ chance: inout Xoshiro256,
+        _ random: inout Xoshiro256,
         self nodes: Int,
         _ partitions: Int,
         _ replicationFactor: Int,
@@ -200,44 +200,44 @@ struct Swarm {
             seed: 0
         )
         // All timers are a third of the production ones or less, so that more happens in a virtual second.
-        var raft = RaftSettings(electionTicks: chance.pick([6, 10]), heartbeatTicks: 2)
-        raft.maxEntriesBytesPerMessage = chance.pick([1, 200, 4 << 10, 256 << 10])
-        raft.maxInflightMessages = chance.pick([1, 2, 8, 256])
-        raft.maxInflightBytes = chance.pick([400, 4 << 20])
-        raft.maxUncommittedBytes = chance.pick([1 << 10, 16 << 10, 16 << 20])
-        raft.maxCommittedBytesPerReady = chance.pick([1, 500, 1 << 20])
+        var raft = RaftSettings(electionTicks: random.pick([6, 10]), heartbeatTicks: 2)
+        raft.maxEntriesBytesPerMessage = random.pick([1, 200, 4 << 10, 256 << 10])
+        raft.maxInflightMessages = random.pick([1, 2, 8, 256])
+        raft.maxInflightBytes = random.pick([400, 4 << 20])
+        raft.maxUncommittedBytes = random.pick([1 << 10, 16 << 10, 16 << 20])
+        raft.maxCommittedBytesPerReady = random.pick([1, 500, 1 << 20])
         settings.dataRaft = raft
         settings.controlRaft = raft
         settings.raftTick = .milliseconds(20)
         settings.keepalive = .milliseconds(40)
-        settings.suspectAfter = .milliseconds(chance.pick([100, 200]))
-        settings.rankDelay = .milliseconds(chance.pick([10, 30]))
+        settings.suspectAfter = .milliseconds(random.pick([100, 200]))
+        settings.rankDelay = .milliseconds(random.pick([10, 30]))
         settings.ownersInterval = .milliseconds(300)
         settings.comparisonInterval = .seconds(2)
         settings.scrubInterval = .seconds(5)
         settings.degradedAfter = .milliseconds(500)
-        settings.hub.requestTimeout = .milliseconds(chance.pick([500, 2000]))
-        settings.cursorFlush = .milliseconds(chance.pick([50, 300]))
+        settings.hub.requestTimeout = .milliseconds(random.pick([500, 2000]))
+        settings.cursorFlush = .milliseconds(random.pick([50, 300]))
         // Housekeeping writes an entry per partition. If it ran too often, many partitions on a slow disk would never
         // all be idle together.
-        settings.housekeeping = max(.milliseconds(chance.pick([200, 1000])), .milliseconds(50 * UInt64(partitions)))
-        settings.rebalanceInterval = .milliseconds(chance.pick([300, 1000]))
-        settings.publishWindow = chance.pick([2, 16, 16_384])
-        settings.batchBytes = chance.pick([1, 300, 128 << 10])
+        settings.housekeeping = max(.milliseconds(random.pick([200, 1000])), .milliseconds(50 * UInt64(partitions)))
+        settings.rebalanceInterval = .milliseconds(random.pick([300, 1000]))
+        settings.publishWindow = random.pick([2, 16, 16_384])
+        settings.batchBytes = random.pick([1, 300, 128 << 10])
         // Runs with small entries also have to spread their work over turns.
         if settings.batchBytes == 300 { settings.hub.workLimit = 16 }
-        settings.hub.historyLimit = chance.pick([1, 3, 20, 1000])
-        settings.fetchBytes = chance.pick([100, 2000, 256 << 10])
-        settings.tailBytesPerPartition = chance.pick([0, 500, 4000, 4 << 20])
-        settings.snapshotEntries = chance.pick([3, 10, 50, 1000])
-        settings.snapshotBytes = chance.pick([1000, 64 << 20])
+        settings.hub.historyLimit = random.pick([1, 3, 20, 1000])
+        settings.fetchBytes = random.pick([100, 2000, 256 << 10])
+        settings.tailBytesPerPartition = random.pick([0, 500, 4000, 4 << 20])
+        settings.snapshotEntries = random.pick([3, 10, 50, 1000])
+        settings.snapshotBytes = random.pick([1000, 64 << 20])
         settings.keySnapshotBytes = 0
-        settings.snapshotChunkBytes = chance.pick([50, 1000, 512 << 10])
-        settings.vacancy = .milliseconds(chance.pick([50, 200, 2000]))
-        settings.registrationTime = .milliseconds(chance.pick([200, 1000]))
-        settings.cleanup = .milliseconds(chance.pick([100, 500, 3000]))
-        settings.sweepBytes = chance.pick([300, 5000, 8 << 20])
-        settings.moveBytes = chance.pick([1, 300, 128 << 10])
+        settings.snapshotChunkBytes = random.pick([50, 1000, 512 << 10])
+        settings.vacancy = .milliseconds(random.pick([50, 200, 2000]))
+        settings.registrationTime = .milliseconds(random.pick([200, 1000]))
+        settings.cleanup = .milliseconds(random.pick([100, 500, 3000]))
+        settings.sweepBytes = random.pick([300, 5000, 8 << 20])
+        settings.moveBytes = random.pick([1, 300, 128 << 10])
         return settings
     }
 }

@@ -8,12 +8,12 @@ import Primitives
 final class SimulatedDirectLog: DirectLog {
     private unowned let simulation: Simulation
     private unowned let node: SimulatedNode
-    private var chance: Xoshiro256
+    private var random: Xoshiro256
 
     init(_ simulation: Simulation, _ node: SimulatedNode, seed: UInt64) {
         self.simulation = simulation
         self.node = node
-        chance = Xoshiro256(seed: seed)
+        random = Xoshiro256(seed: seed)
     }
 
     var now: Instant { simulation.now }
@@ -21,7 +21,7 @@ final class SimulatedDirectLog: DirectLog {
     func timeIfFree() -> (now: Instant, wall: Timestamp)? {
         let faults = node.disk.faults
         let isHealthy = faults.powerOffAt == nil && faults.failSyncAfter == nil && faults.capacity == nil
-        guard node.appends.isEmpty, !node.isWriting, isHealthy, chance.chance(2, in: 3) else { return nil }
+        guard node.appends.isEmpty, !node.isWriting, isHealthy, random.chance(2, in: 3) else { return nil }
         return (simulation.now, simulation.wall(node))
     }
 

@@ -37,11 +37,11 @@ final class SimulatedNode {
     var bootstrap: (search: ClusterSearch, recovery: Recovery, verdict: DirectoryVerdict)?
     /// What the process knows about its peers' processes and disks, and the saved part of that.
     var duplicates = DuplicateCheck()
-    var marks = PeerWatermarks()
-    var savedMarks: [UInt8] = []
-    var nextMark = Instant.zero
+    var watermarks = PeerWatermarks()
+    var savedWatermarks: [UInt8] = []
+    var nextWatermark = Instant.zero
     /// The highest feature level that its binary supports.
-    var program = FeatureLevel.newest
+    var supportedLevel = FeatureLevel.newest
     /// The feature level of the cluster, as the node keeps it for its next start.
     var agreedLevel: UInt16 = 1
     /// Milliseconds that the wall clock is off.
@@ -56,7 +56,7 @@ final class SimulatedNode {
     /// What the cluster has agreed on, as the node keeps it for its next start.
     var agreed: AgreedSettings?
     /// Its configuration is outdated, and would lose data if it overrode the agreed settings.
-    var hasOldFile = false
+    var hasOldConfiguration = false
 
     /// The client connections of each shard, and its thread.
     var edges: [ShardEdges] = []
@@ -134,7 +134,7 @@ final class SimulatedNode {
     /// Replaces the disk with an image. The process must be down.
     func restore(_ image: DiskImage) {
         disk.restore(image.disk)
-        (starts, history, savedMarks) = (image.starts, image.history, image.marks)
+        (starts, history, savedWatermarks) = (image.starts, image.history, image.watermarks)
         directory = image.directory
         isUnaware = false
         wasTampered = true

@@ -102,7 +102,7 @@ final class SimulatedStream: ByteStreamOutput {
     func flushAtEndOfTurn() { flush() }
 
     /// The client has read, which frees space in the socket buffers.
-    func roomCame() {
+    func spaceFreed() {
         flush()
         guard !isClosed, !isWritable, unsent.count < SimulatedStream.highWater / 2 else { return }
         isWritable = true
@@ -151,7 +151,7 @@ final class SimulatedStream: ByteStreamOutput {
             let bytes = sent
             sent = []
             let hasEnded = isClosed || isFinishing && unsent.isEmpty
-            simulation.atEdge(of: connection, after: .microseconds(50)) { [self] _ in roomCame() }
+            simulation.atEdge(of: connection, after: .microseconds(50)) { [self] _ in spaceFreed() }
             client.receive(bytes, from: self)
             if hasEnded { client.ended(self) }
         }
@@ -159,7 +159,7 @@ final class SimulatedStream: ByteStreamOutput {
 
     /// Sends bytes to the server.
     func submit(_ bytes: [UInt8]) {
-        simulation.atEdge(of: connection, after: simulation.browserChance.microseconds(20...1500)) { [self] _ in
+        simulation.atEdge(of: connection, after: simulation.browserRandom.microseconds(20...1500)) { [self] _ in
             receive(bytes)
         }
     }
@@ -170,14 +170,14 @@ final class SimulatedLoop: EdgeLoop, RESPLoop {
     private unowned let simulation: Simulation
     private unowned let node: SimulatedNode
     private let shard: Int
-    private var chance: Xoshiro256
+    private var random: Xoshiro256
     var isFlushDue = false
 
     init(_ simulation: Simulation, _ node: SimulatedNode, shard: Int, seed: UInt64) {
         self.simulation = simulation
         self.node = node
         self.shard = shard
-        chance = Xoshiro256(seed: seed)
+        random = Xoshiro256(seed: seed)
     }
 
     var now: Instant { simulation.now }
@@ -189,7 +189,7 @@ final class SimulatedLoop: EdgeLoop, RESPLoop {
         simulation.schedule(node, .edge(shard: shard) { _ in body() }, after: .microseconds(20))
     }
 
-    func randomNumber() -> UInt64 { chance.next() }
+    func randomNumber() -> UInt64 { random.next() }
     func sha1(_ bytes: [UInt8]) -> [UInt8] { SimulatedLoop.digest(bytes) }
 
     /// Stands in for SHA-1 at both ends: the handshake compares twenty bytes.

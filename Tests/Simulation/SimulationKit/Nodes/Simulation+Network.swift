@@ -16,8 +16,8 @@ extension Simulation {
         message.encode(into: &writer)
         let row = network.link(node.index, to)
         let lane = lane(of: message, row)
-        var delay = networkChance.around(swarm.latency * network.directions[row].slowness)
-        if lane == .bulk { delay = delay + swarm.latency * networkChance.below(20) }
+        var delay = networkRandom.around(swarm.latency * network.directions[row].slowness)
+        if lane == .bulk { delay = delay + swarm.latency * networkRandom.below(20) }
         let arrival = max(network.directions[row][lane].lastArrival, now + delay + .microseconds(20))
         network.directions[row][lane].lastArrival = arrival
         network.directions[row][lane].frames.append((arrival, writer.bytes, message.appendGroup))
@@ -71,13 +71,13 @@ extension Simulation {
             guard nodes[a].isRunning, nodes[b].isRunning, !network.pairs[pair].isConnected else { return }
             let isTold = !network.believesUp[network.link(a, b)] && !network.believesUp[network.link(b, a)]
             guard isTold, network.isOpen(a, b), !nodes[a].isPaused, !nodes[b].isPaused else {
-                return connect(a, b, after: networkChance.milliseconds(10...60))
+                return connect(a, b, after: networkRandom.milliseconds(10...60))
             }
             for (x, y) in [(a, b), (b, a)] {
                 guard
                     let reason = objection(of: nodes[x], to: nodes[y].process) ?? lack(of: nodes[y], knownBy: nodes[x])
                 else { continue }
-                connect(a, b, after: networkChance.milliseconds(10...60))
+                connect(a, b, after: networkRandom.milliseconds(10...60))
                 return refused(nodes[y], reason)
             }
             network.pairs[pair].isConnected = true
@@ -107,16 +107,16 @@ extension Simulation {
             if let delay, nodes[x].isRunning { schedule(nodes[x], .peerDown(y), after: delay) }
         }
         let latest = max(tellFirst ?? .zero, tellSecond ?? .zero)
-        connect(a, b, after: latest + networkChance.milliseconds(5...50))
+        connect(a, b, after: latest + networkRandom.milliseconds(5...50))
     }
 
     func reset(_ a: Int, _ b: Int) {
-        let late = networkChance.chance(1, in: 4)
+        let late = networkRandom.chance(1, in: 4)
         drop(
             a,
             b,
-            tellFirst: networkChance.microseconds(0...2000),
-            tellSecond: late ? networkChance.milliseconds(20...300) : networkChance.microseconds(0...2000)
+            tellFirst: networkRandom.microseconds(0...2000),
+            tellSecond: late ? networkRandom.milliseconds(20...300) : networkRandom.microseconds(0...2000)
         )
     }
 

@@ -47,7 +47,7 @@ extension Simulation {
         oracle.checkRecovery(node, recovery, simulation: self)
         let verdict = node.directory.open(hasLogHoles: recovery.hasHoles)
         if verdict.record.doubt == .all { node.history.distrust() }
-        node.marks = PeerWatermarks(decoding: node.savedMarks)
+        node.watermarks = PeerWatermarks(decoding: node.savedWatermarks)
         search(node, recovery, verdict)
     }
 
@@ -66,7 +66,7 @@ extension Simulation {
         }
         let shards = swarm.shards[(node.index + Int(node.life)) % swarm.shards.count]
         node.sessions = Array(repeating: [], count: shards)
-        chooseFile(of: node)
+        chooseConfiguration(of: node)
         for shard in 0..<shards {
             var settings = swarm.broker
             settings.node = node.id
@@ -79,10 +79,10 @@ extension Simulation {
                 settings.controlVoters = []
                 settings.isJoining = true
             }
-            settings.featureLevel = node.program
+            settings.featureLevel = node.supportedLevel
             settings.agreedFeatureLevel = node.agreedLevel
             settings.lastAgreed = node.agreed
-            if node.hasOldFile {
+            if node.hasOldConfiguration {
                 settings.hub.namespaces = NamespaceTable([
                     NamespacePolicy(deliveryClass: .bestEffort, retentionCount: 1)
                 ])
@@ -109,20 +109,20 @@ extension Simulation {
         for broker in node.brokers { broker.hub.backlog.share(commands: backlog.commands, bytes: backlog.bytes) }
         openGateway(node)
         trace.line(now) { "node \(node.id) started" }
-        schedule(node, .tick, after: networkChance.microseconds(1...10_000))
-        schedule(node, .flush, after: diskChance.microseconds(1...50_000))
+        schedule(node, .tick, after: networkRandom.microseconds(1...10_000))
+        schedule(node, .flush, after: diskRandom.microseconds(1...50_000))
         for peer in nodes where peer !== node {
-            connect(node.index, peer.index, after: networkChance.microseconds(100...20_000))
+            connect(node.index, peer.index, after: networkRandom.microseconds(100...20_000))
         }
         drain(node)
     }
 
     /// One node at a time may have an outdated configuration, once the cluster has agreed on its settings.
-    private func chooseFile(of node: SimulatedNode) {
-        node.hasOldFile = false
-        guard swarm.nodes > 2, node.agreed != nil, !nodes.contains(where: \.hasOldFile) else { return }
-        node.hasOldFile = SplitMix64.mix(seed &+ UInt64(node.index) << 40 &+ UInt64(node.life)) % 3 == 0
-        if node.hasOldFile { sometimes.note(.oldFile) }
+    private func chooseConfiguration(of node: SimulatedNode) {
+        node.hasOldConfiguration = false
+        guard swarm.nodes > 2, node.agreed != nil, !nodes.contains(where: \.hasOldConfiguration) else { return }
+        node.hasOldConfiguration = SplitMix64.mix(seed &+ UInt64(node.index) << 40 &+ UInt64(node.life)) % 3 == 0
+        if node.hasOldConfiguration { sometimes.note(.oldFile) }
     }
 
     private func openGateway(_ node: SimulatedNode) {
@@ -206,19 +206,19 @@ extension Simulation {
         switch death {
         case .kill: node.disk.crash(keeping: .everything)
         case .powerCut:
-            switch diskChance.below(4) {
+            switch diskRandom.below(4) {
             case 0: node.disk.crash(keeping: .nothing)
-            case 1: node.disk.crash(keeping: .prefix(seed: diskChance.next()))
-            default: node.disk.crash(keeping: .anySectors(seed: diskChance.next()))
+            case 1: node.disk.crash(keeping: .prefix(seed: diskRandom.next()))
+            default: node.disk.crash(keeping: .anySectors(seed: diskRandom.next()))
             }
         }
         for connection in connections {
-            after(clientChance.microseconds(100...20_000)) { connection.breakOff() }
+            after(clientRandom.microseconds(100...20_000)) { connection.breakOff() }
         }
         for peer in nodes where peer !== node {
             network.believesUp[network.link(node.index, peer.index)] = false
             let delay: Interval =
-                isSilent ? .milliseconds(networkChance.pick(300...1500)) : networkChance.microseconds(50...3000)
+                isSilent ? .milliseconds(networkRandom.pick(300...1500)) : networkRandom.microseconds(50...3000)
             drop(node.index, peer.index, tellFirst: nil, tellSecond: delay)
         }
     }
@@ -263,15 +263,15 @@ extension Simulation {
         switch event {
         case .tick:
             trace.note(2, now.nanoseconds, UInt64(node.index))
-            if letGo(node) { return }
-            let told = nodes.filter(\.isRunning).map { ($0.id, $0.program) }
+            if stopIfRemoved(node) { return }
+            let told = nodes.filter(\.isRunning).map { ($0.id, $0.supportedLevel) }
             node.brokers[0].onNodesSeen(
                 nodesSeen,
                 joining: nodesSeen.map(\.id),
                 levels: Dictionary(uniqueKeysWithValues: told)
             )
             for broker in node.brokers { broker.tick() }
-            exchangeMarks(node)
+            exchangeWatermarks(node)
             for edge in node.edges {
                 edge.browsers.tick(now: now, wall: wall(node))
                 edge.redis.tick(now: now, wall: wall(node))
@@ -280,7 +280,7 @@ extension Simulation {
             guard node.isRunning else { return }
             oracle.examine(node, simulation: self)
             oracle.sample(node, simulation: self)
-            schedule(node, .tick, after: swarm.tick + networkChance.microseconds(0...500))
+            schedule(node, .tick, after: swarm.tick + networkRandom.microseconds(0...500))
             return
         case .deliver(let from, let epoch, let lane): deliver(from, epoch, lane, to: node)
         case .peerUp(let peer):

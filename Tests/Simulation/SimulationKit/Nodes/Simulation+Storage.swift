@@ -31,7 +31,7 @@ extension Simulation {
     }
 
     private func diskDelay(_ node: SimulatedNode) -> Interval {
-        let delay = diskChance.around(swarm.syncTime) + .microseconds(10)
+        let delay = diskRandom.around(swarm.syncTime) + .microseconds(10)
         return node.stalledUntil > now ? (node.stalledUntil - now) + delay : delay
     }
 
@@ -53,7 +53,7 @@ extension Simulation {
         guard node.isRunning, !node.isWriting, !node.appends.isEmpty, let store = node.store else { return }
         var batch: [SimulatedNode.Append] = []
         var items: [LogItem] = []
-        let most = diskChance.chance(1, in: 4) ? 1 : 64
+        let most = diskRandom.chance(1, in: 4) ? 1 : 64
         while batch.count < most, batch.count < node.appends.count {
             let append = node.appends[batch.count]
             batch.append(append)
@@ -136,7 +136,7 @@ extension Simulation {
             after(.microseconds(1)) { [unowned self] in
                 guard node.life == life else { return }
                 crash(node, .powerCut)
-                restart(node, after: faultChance.milliseconds(50...800))
+                restart(node, after: faultRandom.milliseconds(50...800))
             }
         default: fail("node \(node.id), \(doing): \(error)")
         }
@@ -246,10 +246,10 @@ extension Simulation {
     }
 
     func flush(_ node: SimulatedNode) {
-        defer { if node.isRunning { schedule(node, .flush, after: diskChance.milliseconds(5...60)) } }
+        defer { if node.isRunning { schedule(node, .flush, after: diskRandom.milliseconds(5...60)) } }
         guard let store = node.store, store.needsFlush, node.stalledUntil <= now else { return }
         do throws(StorageError) {
-            if !node.isWriting, diskChance.chance(1, in: 20) { try store.clean() }
+            if !node.isWriting, diskRandom.chance(1, in: 20) { try store.clean() }
             for flushed in try store.flushStep() {
                 sometimes.note(.segmentsWritten)
                 node.broker(of: flushed.group).onFlushed(group: flushed.group, upTo: flushed.upTo)
