@@ -11,7 +11,7 @@
 #include <openssl/x509.h>
 #include <openssl/x509v3.h>
 
-// Macros of OpenSSL, which Swift does not see.
+// Wrappers for OpenSSL macros, which Swift cannot import.
 static inline long vencejo_tls_require_1_3(SSL_CTX *context) {
     return SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION);
 }
@@ -50,7 +50,7 @@ static inline int vencejo_is_signed(
 // Buffers of idle connections are freed: 34 KB each.
 static inline void vencejo_tls_save_memory(SSL_CTX *context) { SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS); }
 
-// Takes the first context whose certificate is for the host that the client names. `contexts` ends with null.
+// Selects the first context whose certificate matches the client's SNI host name. `contexts` is null-terminated.
 static int vencejo_tls_choose(SSL *session, int *alert, void *contexts) {
     (void)alert;
     const char *host = SSL_get_servername(session, TLSEXT_NAMETYPE_host_name);
@@ -75,13 +75,13 @@ static inline long long vencejo_seconds(const ASN1_TIME *from, const ASN1_TIME *
     return days * 86400LL + seconds;
 }
 
-// The authority that the context knows and that has signed the certificate. Of several, the one that lasts longest,
-// because an authority that is replaced stays in the file for a while. NULL if there is none, or at the top.
+// The CA known to the context that signed the certificate, or NULL if there is none or this is a root. If several
+// match, returns the one that expires last, because a rotated CA stays in the file for a while.
 static X509 *vencejo_tls_issuer(SSL_CTX *context, X509 *certificate) {
     if (X509_check_issued(certificate, certificate) == X509_V_OK) return NULL;
     X509 *found = NULL;
     STACK_OF(X509_OBJECT) *trusted = X509_STORE_get0_objects(SSL_CTX_get_cert_store(context));
-    // The file of the certificate may have authorities between it and the trusted ones.
+    // The certificate file may also contain intermediate CAs.
     STACK_OF(X509) *sent = NULL;
     SSL_CTX_get0_chain_certs(context, &sent);
     const int count = sk_X509_OBJECT_num(trusted), all = count + (sent == NULL ? 0 : sk_X509_num(sent));
@@ -94,8 +94,8 @@ static X509 *vencejo_tls_issuer(SSL_CTX *context, X509 *certificate) {
     return found;
 }
 
-// Seconds until the context's certificate expires, or one of the authorities above it. Negative if it has. `lifetime`
-// is the whole time of the one that expires first.
+// Seconds until the context's certificate or a CA in its chain expires; negative if one already has. `lifetime` is the
+// validity period of whichever expires first.
 static inline long long vencejo_tls_seconds_left(SSL_CTX *context, int withAuthorities, long long *lifetime) {
     X509 *certificate = SSL_CTX_get0_certificate(context);
     long long least = 0;
@@ -116,7 +116,7 @@ static int vencejo_no_password(char *text, int size, int isWriting, void *data) 
     return 0;
 }
 
-// Which certificate of one file, from 1 on, the key in the other one belongs to. 0: none. -1: there is no key.
+// The 1-based position of the certificate that matches the private key. 0 if none matches, -1 if there is no key.
 static inline int vencejo_tls_place_of_key(const char *certificates, const char *key) {
     BIO *certificateFile = BIO_new_file(certificates, "r"), *keyFile = BIO_new_file(key, "r");
     EVP_PKEY *own = keyFile == NULL ? NULL : PEM_read_bio_PrivateKey(keyFile, NULL, vencejo_no_password, NULL);

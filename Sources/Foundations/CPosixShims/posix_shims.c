@@ -110,7 +110,7 @@ int vencejo_preallocate(int descriptor, off_t offset, off_t length) {
         switch (errno) {
         case EINTR: continue;
         case ENOSPC: case EDQUOT: case EFBIG: case EIO: return errno;
-        // A file system that has no such thing, or a sandbox that allows none.
+        // The file system does not support fallocate, or a sandbox forbids it.
         default: return extend_with_zeros(descriptor, offset + length);
         }
     }
@@ -154,7 +154,7 @@ int vencejo_raise_descriptor_limit(uint64_t *soft, uint64_t *hard) {
     return outcome;
 }
 
-// The linker's names for the first byte of the program and the first one behind its code.
+// The linker's names for the first byte of the program and the first one after its code.
 extern const char __executable_start, etext;
 
 void vencejo_release_start(void) {
@@ -173,7 +173,7 @@ uint64_t vencejo_address_limit(void) {
 
 static int arena_count = 0;
 
-// Frees a large piece in this thread's arena, and in those of `left` more threads. They all exist at the same time, so
+// Frees a large block in this thread's arena, and in those of `left` more threads. They all exist at the same time, so
 // glibc gives them different arenas.
 static void *visit_arenas(void *left) {
     void *volatile piece = malloc(128 << 10);
@@ -186,7 +186,7 @@ static void *visit_arenas(void *left) {
 }
 
 // malloc_trim leaves the end of all arenas but the first alone. A thread that has written a snapshot leaves tens of
-// megabytes there, which only go when something large is freed in its arena.
+// megabytes there, which are only released when something large is freed in its arena.
 //
 // glibc raises its two thresholds with the sizes that a program frees, but no longer once one has been set. So they are
 // left alone until much is unused, and then get the highest values that glibc would give them.
@@ -246,8 +246,8 @@ int vencejo_epoll_change(int epoll, int descriptor, uint32_t events, uint32_t sl
 void vencejo_epoll_remove(int epoll, int descriptor) { (void)epoll_set(epoll, EPOLL_CTL_DEL, descriptor, 0, 0); }
 
 int vencejo_epoll_wait(int epoll, struct vencejo_ready *ready, int capacity, int64_t nanoseconds) {
-    // Kernels before Linux 5.11 do not know epoll_pwait2; sandboxes that do not know it answer EPERM instead, as those
-    // of older versions of Docker, podman and snap do. There a wait has whole milliseconds.
+    // Kernels before Linux 5.11 lack epoll_pwait2, and sandboxes that predate it (older Docker, podman and snap) return
+    // EPERM. Timeouts then have millisecond resolution.
     static _Thread_local int has_fine_waits = 1;
     struct epoll_event events[256];
     if (capacity > 256) capacity = 256;
@@ -282,7 +282,7 @@ ssize_t vencejo_send(int descriptor, const void *bytes, size_t length) {
     return count < 0 ? -errno : count;
 }
 
-// The headers of distributions with an older kernel miss them.
+// Missing from the headers of distributions with an older kernel.
 #ifndef IORING_SETUP_SUBMIT_ALL
 #define IORING_SETUP_SUBMIT_ALL (1U << 7)
 #endif
@@ -373,10 +373,11 @@ static void transfer(
     do {
         submitted = syscall(SYS_io_uring_enter, uring->descriptor, count, 0, 0, NULL, 0);
     } while (submitted < 0 && errno == EINTR);
-    // What the kernel had no memory for is tried again by the caller, as after any EAGAIN.
+    // The caller retries submissions that the kernel had no memory for, as after any EAGAIN.
     uint32_t taken = __atomic_load_n(uring->submission_head, __ATOMIC_ACQUIRE) - tail;
     if (taken < count) __atomic_store_n(uring->submission_tail, tail + taken, __ATOMIC_RELEASE);
-    // What may not wait is complete when the call returns; nothing may be left to write to `transfers` later.
+    // Non-blocking operations are complete when the call returns. None may stay in flight and write to `transfers`
+    // later.
     uint32_t completed = take_completions(uring, transfers);
     while (completed < taken) {
         syscall(SYS_io_uring_enter, uring->descriptor, 0, taken - completed, IORING_ENTER_GETEVENTS, NULL, 0);

@@ -2,10 +2,10 @@ import NIOCore
 import Primitives
 import SystemOpenSSL
 
-/// TLS for a channel of NIO. It must be the first handler.
+/// TLS for an NIO channel. It must be the first handler.
 ///
-/// A server also accepts clients without TLS, at least those of this machine: the first byte tells. The first byte of
-/// TLS is 22, with which no HTTP request begins.
+/// A server also accepts plaintext clients, at least local ones. It tells them apart by the first byte, which is 22 for
+/// TLS and never for an HTTP request.
 package final class TLSHandler: ChannelDuplexHandler {
     package typealias InboundIn = ByteBuffer
     package typealias InboundOut = ByteBuffer
@@ -21,7 +21,7 @@ package final class TLSHandler: ChannelDuplexHandler {
 
     private static let handshake: UInt8 = 22
     private var security: Security
-    /// What clients of other machines are told that do not use TLS. Nil: they need not.
+    /// The error for remote clients that do not use TLS. Nil if TLS is optional for them.
     private let refusal: String?
 
     /// For a server.
@@ -41,7 +41,7 @@ package final class TLSHandler: ChannelDuplexHandler {
         refusal = nil
     }
 
-    /// Who the peer is, if it has shown a certificate.
+    /// The peer's identity, if it presented a certificate.
     package var peer: CertificateHolder? {
         guard case .encrypted(let session) = security else { return nil }
         return session.peer
@@ -103,7 +103,7 @@ package final class TLSHandler: ChannelDuplexHandler {
             promise?.fail(error)
             return fail(error, context)
         }
-        // Until the handshake is done, the session keeps what is to be sent.
+        // The session buffers output until the handshake is done.
         context.write(wrapOutboundOut(ByteBuffer(bytes: session.takeOutput())), promise: promise)
     }
 

@@ -1,22 +1,21 @@
 import Primitives
 
-/// Decides whether an idle loop first looks for input for a moment, or sleeps at once.
+/// Decides whether an idle loop briefly polls for input before it sleeps.
 ///
-/// To fall asleep and be woken takes 10 µs or more, most of all on virtual machines. A client that sends one command
-/// after another would wait that long for each, which is a third of the time of an `INCR`.
+/// Sleeping and waking up takes 10 µs or more, especially on virtual machines. A client that sends one command after
+/// another would wait that long for each, which is a third of the time of an `INCR`.
 ///
-/// A loop only looks after several short waits in a row. If there are long waits as well, looking in vain takes little
-/// processor time.
+/// A loop only polls after several short waits in a row, so little CPU time is wasted when some waits are long.
 ///
-/// Before each look, it offers its processor to other threads: the one whose answer it waits for may need the very
-/// same. A thread that computes, such as a compiler, keeps the processor for milliseconds, and input does not get it
-/// back as it would for a loop that sleeps. The loop therefore stops looking for a while, and for longer each time.
+/// It yields before each poll, because the thread that it is waiting for may need the same processor. However, a
+/// CPU-bound thread such as a compiler then keeps the processor for milliseconds, and new input does not preempt it as
+/// it would for a sleeping loop. When that happens, the loop stops polling for a while, backing off further each time.
 struct BusyPolling {
-    /// How long to look for input, and the longest wait that counts as short. It covers a write's way through three
-    /// nodes of one machine.
+    /// How long to poll for input, and the longest wait that counts as short. It covers a write's round trip through
+    /// three nodes on one machine.
     static let limit = Interval.microseconds(120)
     static let row = 8
-    /// Whoever keeps the processor for so long was not just answering.
+    /// A thread that keeps the processor this long is CPU-bound, not just replying to us.
     static let displacement = Interval.microseconds(700)
     static let shortestPause = Interval.milliseconds(2)
     static let longestPause = Interval.seconds(4)
@@ -27,15 +26,15 @@ struct BusyPolling {
 
     func isWorthwhile(at now: Instant) -> Bool { shortWaits == BusyPolling.row && now >= pausedUntil }
 
-    /// Records how long the loop has waited for input, whether it has looked or slept.
+    /// Records how long the loop waited for input, whether polling or asleep.
     mutating func waited(_ time: Interval) {
         shortWaits = time <= BusyPolling.limit ? min(shortWaits + 1, BusyPolling.row) : 0
     }
 
-    /// Records that the loop has looked for input from `start` to `end`.
+    /// Records that the loop polled for input from `start` to `end`.
     mutating func looked(from start: Instant, to end: Instant) {
         guard end - start >= BusyPolling.displacement else {
-            // About 200 looks without trouble halve the next pause.
+            // About 200 undisturbed polls halve the next pause.
             return pause.nanoseconds -= pause.nanoseconds / 256
         }
         pause = min(max(pause * 2, BusyPolling.shortestPause), BusyPolling.longestPause)

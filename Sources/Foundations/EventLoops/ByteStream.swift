@@ -35,7 +35,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     /// If a full read was handled in less than this time, the next one may be twice as large.
     private static let quickRead = Interval.milliseconds(1)
     private var reason = StreamCloseReason.peer
-    /// The kernel has not taken all output. It reports when it takes more.
+    /// The socket buffer is full. epoll reports when it has space again.
     private var isBlocked = false
     /// The kernel takes no more output. Remaining input is still read.
     private var isBroken = false
@@ -96,7 +96,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
 
     package var remoteAddress: SocketAddress? { proxiedAddress ?? socketAddress }
     private var socketAddress: SocketAddress? { descriptor >= 0 ? SocketAddress(peerOf: descriptor) : nil }
-    /// The client's address, if a proxy has named it.
+    /// The client's address, if a proxy has reported it.
     package var proxiedAddress: SocketAddress?
 
     package func write(_ bytes: [UInt8]) {
@@ -238,8 +238,8 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
         [EAGAIN, EINTR, ENOBUFS, ENOMEM].contains(Int32(-result))
     }
 
-    /// Returns true if a send has failed for good. The stream is closed by the socket's next event, after the remaining
-    /// input was read.
+    /// Returns true if a send has failed permanently. The stream is closed by the socket's next event, after the
+    /// remaining input was read.
     private func hasFailed(_ result: Int) -> Bool {
         guard !ByteStream.isPassing(result) else { return false }
         isBroken = true
@@ -330,8 +330,8 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     }
 
     private func read() {
-        // Leaves room for the kept start of a message in front of the new data. With large messages, nearly every read
-        // ends within one, and this avoids joining the two parts in another buffer.
+        // Leaves space for the buffered start of a message in front of the new data. With large messages, nearly every
+        // read ends within one, and this avoids joining the two parts in another buffer.
         let memory = shard.readBuffer
         let kept = tail.count <= memory.count / 2 ? tail.count : 0
         let free = UnsafeMutableRawBufferPointer(rebasing: memory[kept...])
@@ -344,8 +344,8 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
         readSize = isQuick ? min(2 * readSize, memory.count) : ByteStream.firstReadSize
     }
 
-    /// Copies the kept start in front of the new data only if the start is the smaller part. Otherwise, a message that
-    /// arrives in a thousand small pieces would be copied a thousand times.
+    /// Copies the buffered start in front of the new data only if the start is the smaller part. Otherwise, a message
+    /// that arrives in a thousand small pieces would be copied a thousand times.
     private func received(_ count: Int, behind kept: Int, _ memory: UnsafeMutableRawBufferPointer) {
         guard kept > 0, count >= kept, kept + count >= bytesNeeded else {
             return received(count, UnsafeMutableRawBufferPointer(rebasing: memory[kept...]))
@@ -414,11 +414,11 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
         if rest.count > maxTail && !isPaused { close(.tailOverflow) }
     }
 
-    // MARK: End
+    // MARK: Closing
 
     package func close() { close(.local) }
 
-    /// Ends the connection, and throws away what the peer has not received yet. After `close`, the kernel would still
+    /// Aborts the connection and discards what the peer has not received yet. After `close`, the kernel would still
     /// deliver it, even minutes later when a broken network works again.
     package func discard() {
         guard descriptor >= 0 else { return }

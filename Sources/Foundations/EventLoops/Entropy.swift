@@ -4,7 +4,7 @@ import Glibc
 package struct Entropy: RandomNumberGenerator {
     private var numbers: [UInt64] = []
 
-    /// As many as `getentropy` gives at once.
+    /// The most that one `getentropy` call returns.
     private static let batch = 32
 
     package init() {}

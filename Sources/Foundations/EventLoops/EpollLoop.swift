@@ -22,7 +22,7 @@ package class PollHandle: @unchecked Sendable {
     /// The result of recv(2) into `memory`: the number of bytes, or a negative errno value.
     func received(_ result: Int, _ memory: UnsafeMutableRawBufferPointer) {}
 
-    /// The loop ends. It closes the descriptor if the handle does not.
+    /// Called when the loop shuts down. It closes the descriptor if the handle does not.
     func loopEnds() {}
 }
 
@@ -46,7 +46,7 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
 
     private struct Posted {
         var tasks: [Work] = []
-        /// The loop sleeps or is about to. The next task has to ring the bell.
+        /// The loop sleeps or is about to. The next task has to wake it through the eventfd.
         var isAsleep = false
         var hasEnded = false
     }
@@ -99,9 +99,9 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
         epoll = vencejo_epoll_create()
         bell = vencejo_bell_create()
         guard epoll >= 0, bell >= 0 else { preconditionFailure("no descriptors for an event loop: errno \(errno)") }
-        // The bell is never read: it is edge-triggered, so each ring is a new event.
+        // The eventfd is never read: it is edge-triggered, so each write is a new event.
         let outcome = vencejo_epoll_add(epoll, bell, VENCEJO_EPOLL_READ | VENCEJO_EPOLL_EDGE, EpollLoop.bellSlot)
-        precondition(outcome == 0, "an event loop cannot watch its bell: errno \(outcome)")
+        precondition(outcome == 0, "an event loop cannot watch its eventfd: errno \(outcome)")
         // The new thread takes this lock first, and so waits until `thread` is set.
         posted.withLock { _ in
             let outcome = pthread_create(
@@ -201,7 +201,7 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
                 handle(ready[index])
                 continue
             }
-            // A handle that was closed in the meantime is no longer in the table, and its input is dropped.
+            // A handle that was closed in the meantime is no longer registered, and its input is dropped.
             let slot = Int(ready[index].slot)
             handles[slot]?.received(uring.result(at: read), uring.bytes(at: read))
             // The buffer was filled, so there may be more input.
@@ -328,7 +328,7 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
 
     package var inEventLoop: Bool { pthread_equal(pthread_self(), thread) != 0 }
 
-    /// May be called from any thread. A loop that has ended ignores the task.
+    /// May be called from any thread. A loop that has shut down ignores the task.
     package func execute(_ task: @escaping @Sendable () -> Void) {
         if inEventLoop { tasks.append(task) } else { _ = post(task) }
     }
@@ -380,7 +380,7 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
         timers.insert(timer, at: low)
     }
 
-    /// Closes all descriptors, runs the remaining tasks, and ends the thread.
+    /// Closes all descriptors, runs the remaining tasks, and stops the thread.
     package func shutdownGracefully(queue: DispatchQueue, _ callback: @escaping @Sendable ((any Error)?) -> Void) {
         let isTaken = post { self.whenEnded.append { queue.async { callback(nil) } } }
         if !isTaken { queue.async { callback(nil) } }

@@ -134,7 +134,7 @@ private final class ListeningSocket: PollHandle, @unchecked Sendable {
     }
 
     func end() async {
-        // The socket is on the loop of the first taker.
+        // The socket is on the loop of the first shard that it serves.
         try? await takers[0].loop.submit { if self.descriptor >= 0 { self.loop?.close(self) } }.get()
     }
 
@@ -145,7 +145,7 @@ private final class ListeningSocket: PollHandle, @unchecked Sendable {
             guard socket >= 0 else {
                 switch errno {
                 case EMFILE, ENFILE, ENOBUFS, ENOMEM: return pause()
-                // The client gave up while it waited. This is no error of the listener.
+                // The client gave up while it waited. The listener itself is fine.
                 case ECONNABORTED, EINTR: continue
                 default: return
                 }

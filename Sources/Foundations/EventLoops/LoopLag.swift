@@ -49,7 +49,7 @@ package struct LoopLag: Equatable, Sendable {
 package final class LoopPulse: Sendable {
     private let lastBeat = Atomic<UInt64>(0)
     private let busy = Atomic<UInt64>(0)
-    /// Before the loop's start, so the loop cannot have waited for longer.
+    /// Taken before the loop starts, so that its idle time never exceeds the time since.
     private let started = MonotonicClock.now()
     private let lag = Published(LoopLag())
 
@@ -71,7 +71,7 @@ package final class LoopPulse: Sendable {
         return beat == 0 ? .zero : now - Instant(nanoseconds: beat)
     }
 
-    /// How long the loop had worked by its last tick, without the time that it waited for something to do.
+    /// The loop's total working time as of its last tick, excluding idle time.
     package var busyTime: Interval { Interval(nanoseconds: busy.load(ordering: .relaxed)) }
 
     /// A copy of the lateness statistics.

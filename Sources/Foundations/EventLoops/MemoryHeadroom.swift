@@ -1,11 +1,11 @@
 import CPosixShims
 import Primitives
 
-/// How much more memory the process may take before something ends it: the machine, its container or service, or
+/// How much more memory the process may use before it hits the limit of the machine, its container or service, or
 /// `ulimit -v`.
 package struct MemoryHeadroom: Equatable, Sendable {
     package var free: UInt64
-    /// What the process has.
+    /// The process's resident memory.
     package var resident: UInt64
 
     package init(free: UInt64, resident: UInt64) {
@@ -13,19 +13,19 @@ package struct MemoryHeadroom: Equatable, Sendable {
         self.resident = resident
     }
 
-    /// Whether there is too little for a table of keys to grow, and for a node that starts again with the same keys.
+    /// Whether too little is free for a keyspace's hash table to grow, or for the node to restart with the same keys.
     ///
     /// - Parameters:
-    ///   - isStill: whether it was too little before. Only clearly more is then enough.
-    ///   - largestKeyspace: bytes of the partition with the most keys. A start reads it from a file before it makes the
-    ///     keys, and what changes while it is saved is there twice. In standalone mode these are all keys.
+    ///   - isStill: whether memory was already short. It then takes clearly more to recover (hysteresis).
+    ///   - largestKeyspace: bytes of the partition with the most keys. Startup reads its snapshot before it builds the
+    ///     keys, and data that changes during a save is in memory twice. In standalone mode these are all keys.
     package func isShort(isStill: Bool, largestKeyspace: UInt64) -> Bool {
-        // A container of 128 MiB can do with less than a machine.
+        // A 128 MiB container needs a smaller reserve than a whole machine.
         let floor = min(64 << 20, (free + resident) / 8) + resident / 8 + largestKeyspace
         return free < (isStill ? floor + floor / 4 : floor)
     }
 
-    /// How long until somebody should look again. No node fills more than a gigabyte in a second.
+    /// The time until the next check. No node allocates more than a gigabyte per second.
     package var timeout: Interval { .milliseconds(min(max(50, free >> 20), 1000)) }
 
     /// `root` is the directory that contains `proc` and `sys`. `addressSpace` is the soft limit of `ulimit -v` in
@@ -56,7 +56,7 @@ package struct MemoryHeadroom: Equatable, Sendable {
         return limit == 0 ? nil : limit
     }
 
-    /// The room that the group's limit leaves. Nil if it has none.
+    /// The memory left under the cgroup's limit. Nil if it has no limit.
     private static func room(of group: Substring, _ root: String) -> UInt64? {
         for (folder, limit, usage, total) in [
             ("", "memory.max", "memory.current", ""),
@@ -64,7 +64,7 @@ package struct MemoryHeadroom: Equatable, Sendable {
         ] {
             let path = "\(root)/sys/fs/cgroup\(folder)\(group)/"
             guard let most = number(path + limit), let used = number(path + usage) else { continue }
-            // The kernel takes the cache of files back when memory is short.
+            // The kernel reclaims the page cache under memory pressure.
             var taken = used
             for line in SystemFiles.text(path + "memory.stat").split(separator: "\n") {
                 for cache in ["\(total)inactive_file ", "\(total)active_file "] where line.hasPrefix(cache) {

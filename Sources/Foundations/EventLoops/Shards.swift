@@ -6,8 +6,8 @@ import Primitives
 package final class Shards: Sendable {
     package let all: [Shard]
 
-    /// With `pinned`, the thread of shard i is bound to processor `i + firstCPU`. This suits machines that the node has
-    /// for itself. For `pollsIfBusy`, see `BusyPolling`.
+    /// With `pinned`, the thread of shard i is bound to processor `i + firstCPU`. This suits machines dedicated to the
+    /// node. For `pollsIfBusy`, see `BusyPolling`.
     package init(
         count: Int,
         pinned: Bool = false,
@@ -32,7 +32,7 @@ package final class Shards: Sendable {
         all.filter { $0.pulse.silence(at: now) > limit }.map(\.index)
     }
 
-    /// Closes every socket and ends the threads.
+    /// Closes every socket and stops the threads.
     package func shutDown() async throws { for shard in all { try await shard.loop.shutdownGracefully() } }
 
     /// Like `shutDown`, for callers outside of tasks. Must not be called on a shard's thread.

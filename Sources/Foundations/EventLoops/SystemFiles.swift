@@ -1,6 +1,6 @@
 import Glibc
 
-/// Files in which the kernel tells about the process and its limits.
+/// The files in /proc and /sys that describe the process and its limits.
 enum SystemFiles {
     static func text(_ path: String) -> String {
         guard let file = fopen(path, "re") else { return "" }
@@ -10,7 +10,7 @@ enum SystemFiles {
         return String(decoding: bytes.prefix(count), as: UTF8.self)
     }
 
-    /// The process's control groups and all groups around them, whose limits count, too. The last one is "", the top.
+    /// The process's cgroups and their ancestors, whose limits also apply. The last one is the root, "".
     ///
     /// - Parameter root: the directory that contains `proc` and `sys`.
     static func controlGroups(root: String) -> [Substring] {

@@ -14,7 +14,7 @@ package struct Lock<Value>: ~Copyable, @unchecked Sendable {
         mutex = .allocate(capacity: 1)
         self.value = .allocate(capacity: 1)
         self.value.initialize(to: value)
-        guard pthread_mutex_init(mutex, nil) == 0 else { preconditionFailure("no mutex is left") }
+        guard pthread_mutex_init(mutex, nil) == 0 else { preconditionFailure("cannot create a mutex") }
     }
 
     @inlinable

@@ -8,7 +8,7 @@ import Glibc
 /// | Rank | Guards | Held for |
 /// |---|---|---|
 /// | `lifecycle` | start, drain and stop of a node | control plane only |
-/// | `registry` | tables read by several threads: listeners, status | a copy in or out |
+/// | `registry` | lists read by several threads: listeners, status | a copy in or out |
 /// | `storage` | the queue in front of the log's writer thread | an append or a swap |
 /// | `inbox` | a shard's inbox | an append or a swap |
 /// | `metrics` | published figures | a copy in or out |
@@ -27,7 +27,7 @@ package enum LockRank: UInt8, CaseIterable, Sendable {
 package enum HeldRanks {
     private static let key: pthread_key_t = {
         var key = pthread_key_t()
-        guard pthread_key_create(&key, nil) == 0 else { preconditionFailure("no thread-specific key is left") }
+        guard pthread_key_create(&key, nil) == 0 else { preconditionFailure("cannot create a thread-specific key") }
         return key
     }()
 

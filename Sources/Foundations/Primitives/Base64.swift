@@ -2,11 +2,11 @@
 package struct Base64: Sendable {
     /// Section 4, with padding.
     package static let standard = Base64(lastDigits: "+/", isPadded: true)
-    /// Section 5, for addresses and tokens, without padding.
+    /// Section 5, for URLs and tokens, without padding.
     package static let url = Base64(lastDigits: "-_", isPadded: false)
 
     private let digits: [UInt8]
-    /// The value of each byte; 255: it is no digit.
+    /// The digit value of each byte, or 255 if it is not a digit.
     private let values: [UInt8]
     private let isPadded: Bool
 
@@ -44,7 +44,7 @@ package struct Base64: Sendable {
         if isPadded { text.append(contentsOf: repeatElement(UInt8(ascii: "="), count: 3 - left.count)) }
     }
 
-    /// Returns nil if `text` is not exactly what `encode` would have written: one value has one text.
+    /// Returns nil if `text` is not exactly what `encode` would have written, so each value has only one encoding.
     package func decode(_ text: some Collection<UInt8>) -> [UInt8]? {
         // Every token passes here, and generic code takes much longer.
         text.withContiguousStorageIfAvailable(decode) ?? Array(text).withUnsafeBufferPointer(decode)

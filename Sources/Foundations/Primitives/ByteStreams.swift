@@ -13,7 +13,7 @@ package enum StreamCloseReason: Equatable, Sendable, CustomStringConvertible {
         switch self {
         case .local: "closed by this side"
         case .peer: "closed by the peer"
-        case .tailOverflow: "unfinished input above its bound"
+        case .tailOverflow: "incomplete input exceeds the size limit"
         case .failed(let reason): reason
         }
     }
@@ -30,7 +30,8 @@ package protocol ByteStreamHandler: AnyObject {
     /// answers, and for input that is still in the kernel. The handler must then finish the stream.
     var owesAnswer: Bool { get }
 
-    /// The peer has ended, and all output was sent. The stream is finished after this call, which may write last words.
+    /// The peer has closed its side, and all output was sent. This is the last chance to write before the stream is
+    /// finished.
     func willFinish()
 
     /// The queued output has exceeded the high-water mark (false), or has fallen below the low-water mark again (true).

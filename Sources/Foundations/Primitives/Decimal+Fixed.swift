@@ -17,7 +17,7 @@ extension Decimal {
         return sign + point(UInt64(exactly: rounded).map { String($0) } ?? String(rounded), decimals)
     }
 
-    /// Writes a number of units of the last decimal.
+    /// Formats `units` / 10^`decimals`.
     package static func fixed(_ units: Int64, decimals: Int) -> String {
         (units < 0 ? "-" : "") + point(String(units.magnitude), decimals)
     }

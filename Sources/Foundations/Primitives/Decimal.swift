@@ -42,7 +42,7 @@ package enum Decimal {
     // These are not generic, because the optimizer does not specialize them across modules, which cost a third of the
     // request parser's time.
 
-    /// Parses a 64-bit integer without blanks, plus sign or leading zeros. "-0" is invalid, too (Redis: string2ll).
+    /// Parses a 64-bit integer without whitespace, plus sign or leading zeros. "-0" is invalid, too (Redis: string2ll).
     package static func integer(_ text: UnsafeRawBufferPointer) -> Int64? {
         guard !text.isEmpty, text.count <= 20 else { return nil }
         // Most numbers in requests: few arguments, with few bytes each.
@@ -71,7 +71,7 @@ package enum Decimal {
         integer(UnsafeRawBufferPointer(rebasing: text))
     }
 
-    /// Parses a 64-bit cursor like strtoul: an empty text is 0, and a minus sign negates the value modulo 2^64.
+    /// Parses a 64-bit cursor like strtoul: an empty string is 0, and a minus sign negates the value modulo 2^64.
     package static func unsigned(_ text: [UInt8]) -> UInt64? {
         guard let first = text.first else { return 0 }
         let isNegative = first == UInt8(ascii: "-")
@@ -101,8 +101,8 @@ package enum Decimal {
         return overflow ? nil : bytes
     }
 
-    /// Parses a double as Redis reads scores and increments: everything that strtod accepts except surrounding blanks,
-    /// NaN, and numbers that are too large or too small.
+    /// Parses a double as Redis reads scores and increments: everything that strtod accepts except surrounding
+    /// whitespace, NaN, and numbers that are too large or too small.
     package static func double(_ text: [UInt8]) -> Double? { double(text[...]) }
 
     package static func double(_ text: ArraySlice<UInt8>) -> Double? {

@@ -3,7 +3,7 @@
 /// A cluster agrees on the highest level that all of its members support. Anything that an older release would not
 /// understand gets a name here, with the level of the coming release. Released values never change.
 package enum FeatureLevel {
-    /// The highest level that this program supports.
+    /// The highest level that this version supports.
     @inlinable package static var newest: UInt16 { 4 }
 
     // MARK: Version 0.1.0

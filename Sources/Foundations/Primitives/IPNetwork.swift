@@ -1,5 +1,5 @@
-/// An IP address. IPv4 addresses are held as the IPv6 addresses that stand for them (`::ffff:192.0.2.1`), so that both
-/// spellings are equal.
+/// An IP address. IPv4 addresses are stored as IPv4-mapped IPv6 addresses (`::ffff:192.0.2.1`), so that both spellings
+/// are equal.
 package struct IPAddress: Hashable, Sendable {
     /// The first half of the address, which names a network.
     package let high: UInt64
@@ -12,7 +12,7 @@ package struct IPAddress: Hashable, Sendable {
 
     /// Parses an address as it is usually written. Returns nil for host names and for addresses with a port.
     package init?(_ text: some StringProtocol) {
-        // A zone, as in `fe80::1%eth0`, belongs to the machine that wrote it.
+        // A zone, as in `fe80::1%eth0`, only has meaning on the machine that wrote it.
         let address = text.prefix { $0 != "%" }
         guard address.contains(":") else {
             guard let number = IPAddress.version4(address) else { return nil }

@@ -18,7 +18,7 @@ package struct LongDecimal: Equatable, Sendable {
     /// The number of decimals in `text`.
     private static let decimals = 17
 
-    /// Returns nil if the text is not a number, contains blanks, or is out of range.
+    /// Returns nil if the text is not a number, contains whitespace, or is out of range.
     package init?(_ text: some Collection<UInt8>) {
         guard text.count < 5120 else { return nil }
         var rest = text[...]

@@ -1,7 +1,7 @@
 import CPosixShims
 
 extension UnsafeRawBufferPointer {
-    /// Lets the processor load the bytes into its caches, and does not wait for them.
+    /// Prefetches the bytes into the CPU caches without waiting for them.
     package func prefetch() {
         guard let baseAddress else { return }
         for line in stride(from: 0, to: count, by: 64) { vencejo_prefetch(baseAddress + line) }

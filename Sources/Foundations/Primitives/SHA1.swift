@@ -1,4 +1,4 @@
-/// A digest of SHA-1 (FIPS 180-4), which Redis gives to scripts as their name. It is too weak for anything secret.
+/// A SHA-1 digest (FIPS 180-4), which Redis uses to identify scripts. It is too weak for security purposes.
 package struct SHA1: Hashable, Sendable {
     private var a: UInt32 = 0x6745_2301
     private var b: UInt32 = 0xefcd_ab89
@@ -12,7 +12,7 @@ package struct SHA1: Hashable, Sendable {
             for start in stride(from: 0, to: whole, by: 64) {
                 add(UnsafeRawBufferPointer(rebasing: bytes[start..<start + 64]), words)
             }
-            // A one, zeros, and the length in bits fill the last block, or the last two.
+            // Padding: a 1 bit, zeros and the length in bits fill the last one or two blocks.
             withUnsafeTemporaryAllocation(byteCount: 128, alignment: 8) { end in
                 let rest = bytes.count - whole
                 let count = rest < 56 ? 64 : 128
@@ -82,7 +82,7 @@ package struct SHA1: Hashable, Sendable {
             case 97...102: digit = byte - 87
             default: return nil
             }
-            // The five words are one number, which moves to the left.
+            // Shifts the five words left as a single number.
             words.0 = words.0 << 4 | words.1 >> 28
             words.1 = words.1 << 4 | words.2 >> 28
             words.2 = words.2 << 4 | words.3 >> 28

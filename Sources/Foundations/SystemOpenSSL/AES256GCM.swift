@@ -1,6 +1,6 @@
 import COpenSSL
 
-/// Why something was not sealed or opened.
+/// Why encryption or decryption failed.
 package enum AES256GCMError: Error, Equatable, CustomStringConvertible {
     case keyLength(Int)
     case nonceLength(Int)
@@ -8,7 +8,7 @@ package enum AES256GCMError: Error, Equatable, CustomStringConvertible {
     case tooLong(Int)
     /// Fewer bytes than nonce and tag.
     case truncated(Int)
-    /// Another key, other associated data, or changed bytes: which of them, nobody can tell.
+    /// The key or the associated data is wrong, or the bytes were modified. These cases are indistinguishable.
     case notAuthentic
     case openSSL(OpenSSLError)
 
@@ -24,10 +24,11 @@ package enum AES256GCMError: Error, Equatable, CustomStringConvertible {
     }
 }
 
-/// Authenticated encryption by AES with 256-bit keys in Galois/Counter Mode (NIST SP 800-38D), by the system's OpenSSL.
+/// Authenticated encryption with AES and 256-bit keys in Galois/Counter Mode (NIST SP 800-38D), using the system's
+/// OpenSSL.
 ///
-/// What is sealed: nonce (12 bytes) ‖ ciphertext ‖ tag (16 bytes). Nonces are drawn at random: SP 800-38D 8.3 allows
-/// 2^32 sealed messages for one key then. A nonce that comes twice would give the authentication key away.
+/// The sealed format is nonce (12 bytes) ‖ ciphertext ‖ tag (16 bytes). Nonces are random, for which SP 800-38D 8.3
+/// allows 2^32 messages per key. Reusing a nonce would reveal the authentication key.
 package enum AES256GCM {
     package static let keyBytes = 32
     package static let nonceBytes = 12
@@ -35,7 +36,7 @@ package enum AES256GCM {
     package static let overhead = nonceBytes + tagBytes
     package static let maxBytes = 1 << 30
 
-    /// Seals under a nonce that is drawn for it.
+    /// Encrypts with a fresh random nonce.
     package static func seal(
         _ plaintext: [UInt8],
         key: [UInt8],
@@ -50,7 +51,7 @@ package enum AES256GCM {
         return try seal(plaintext, key: key, nonce: nonce, associatedData: associatedData)
     }
 
-    /// Seals under the given nonce, which must never come again with this key: for published test vectors.
+    /// Encrypts with the given nonce, which must never be reused with this key. Meant for published test vectors.
     package static func seal(
         _ plaintext: [UInt8],
         key: [UInt8],
@@ -92,7 +93,8 @@ package enum AES256GCM {
         return sealed
     }
 
-    /// What was sealed, if it was sealed with this key and these associated data; nothing of it otherwise.
+    /// Returns the plaintext if it was sealed with this key and associated data. Otherwise throws, revealing none of
+    /// it.
     package static func open(
         _ sealed: UnsafeRawBufferPointer,
         key: [UInt8],
@@ -114,7 +116,7 @@ package enum AES256GCM {
         guard EVP_DecryptUpdate(context, nil, &count, associatedData, Int32(associatedData.count)) == 1 else {
             throw .openSSL(OpenSSLError("EVP_DecryptUpdate of associated data"))
         }
-        // One byte more, so that the array has an address even for an empty text.
+        // One byte more, so that the array has an address even for an empty plaintext.
         var plaintext = [UInt8](repeating: 0, count: length + 1)
         guard EVP_DecryptUpdate(context, &plaintext, &count, body, Int32(length)) == 1 else {
             throw .openSSL(OpenSSLError("EVP_DecryptUpdate"))
@@ -125,7 +127,7 @@ package enum AES256GCM {
         }
         var rest: UInt8 = 0
         guard EVP_DecryptFinal_ex(context, &rest, &count) == 1 else {
-            // OpenSSL puts nothing into its queue for it; what is there is older.
+            // OpenSSL queues no error for a tag mismatch, so anything in the queue is stale.
             ERR_clear_error()
             throw .notAuthentic
         }

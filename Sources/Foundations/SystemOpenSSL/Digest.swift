@@ -1,8 +1,8 @@
 import COpenSSL
 
-/// One-shot digests by the system's OpenSSL. They fail only when memory or policy refuses the algorithm.
+/// One-shot digests using the system's OpenSSL. They only fail if memory runs out or a policy forbids the algorithm.
 package enum Digest {
-    /// 20 bytes. Only for RFC 6455's `Sec-WebSocket-Accept`, where it is no security function.
+    /// 20 bytes. Only for RFC 6455's `Sec-WebSocket-Accept`, where it is not used for security.
     package static func sha1(_ message: [UInt8]) throws(OpenSSLError) -> [UInt8] {
         try digest(message, EVP_sha1(), count: 20)
     }
@@ -34,7 +34,7 @@ package enum Digest {
         var written: UInt32 = 0
         let result = key.withUnsafeBytes { keyBytes in
             message.withUnsafeBytes { messageBytes in
-                // A null key means "as before" to HMAC, so an empty key needs an address.
+                // A null key means "reuse the previous key" to HMAC, so an empty key needs an address.
                 withUnsafePointer(to: UInt8(0)) { anything in
                     HMAC(
                         hash.function,
@@ -72,7 +72,7 @@ package enum Digest {
     }
 }
 
-/// The hash functions of signatures and of their codes.
+/// The hash functions for signatures and HMACs.
 package enum Hash: Int, Sendable {
     case sha256 = 256
     case sha384 = 384
@@ -89,7 +89,7 @@ package enum Hash: Int, Sendable {
     }
 }
 
-/// Bytes that nobody can guess, from the system's OpenSSL.
+/// Cryptographically secure random bytes from the system's OpenSSL.
 package enum SecureRandom {
     /// `count` bytes, 0...1 MiB.
     package static func bytes(count: Int) throws(OpenSSLError) -> [UInt8] {

@@ -1,4 +1,4 @@
-/// Keys from a secret: HKDF with SHA-256 (RFC 5869).
+/// Key derivation: HKDF with SHA-256 (RFC 5869).
 package enum HKDF {
     /// `count` bytes, 1...8160, for the purpose that `info` names. An empty salt stands for 32 zero bytes.
     package static func sha256(

@@ -1,20 +1,20 @@
 import COpenSSL
 
-/// A refusal of the system's OpenSSL.
+/// An error from the system's OpenSSL.
 package struct OpenSSLError: Error, Equatable, CustomStringConvertible {
     /// The function that failed, or the path of the file.
     package let function: String
     /// The first entry of the thread's error queue, e.g. `error:0308010C:digital envelope routines::unsupported`, or a
     /// sentence about the file.
     package let reason: String
-    /// The file of a `TLSContext` that it is about.
+    /// Which of a `TLSContext`'s files caused the error.
     package let file: File?
 
     package enum File: Sendable {
         case authorities, certificate, key
     }
 
-    /// Takes the thread's error queue, which is empty afterwards.
+    /// Reads and clears the thread's error queue.
     init(_ function: String) {
         self.function = function
         file = nil

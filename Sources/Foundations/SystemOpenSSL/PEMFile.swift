@@ -1,7 +1,7 @@
 import Glibc
 
-/// Finds out why OpenSSL cannot use a file with a certificate or a key. It accepts one of the many forms in which these
-/// are saved, PEM, and its own messages do not say which one it has met.
+/// Explains why OpenSSL cannot use a certificate or key file. Only PEM is accepted, and OpenSSL's own errors do not say
+/// which other format it found.
 enum PEMFile {
     enum Content {
         case certificate, key
@@ -9,7 +9,7 @@ enum PEMFile {
 
     private static let most = 1 << 20
 
-    /// What is wrong, as a sentence about the file. Nil: it has the right form.
+    /// A sentence that describes the problem, or nil if the file has the right format.
     static func problem(_ path: String, needs content: Content) -> String? {
         guard let file = fopen(path, "re") else { return String(cString: strerror(errno)) }
         defer { fclose(file) }
@@ -30,24 +30,24 @@ enum PEMFile {
         let labels = text.split(whereSeparator: \.isNewline).filter { $0.hasPrefix("-----BEGIN ") }
             .map { $0.dropFirst(11).prefix { $0 != "-" } }
         if text.contains("-----BEGIN "), text.contains(#"\n"#) {
-            return #"it has \n as text where its lines should end"#
+            return #"it has \n as text instead of line breaks"#
         }
         guard !labels.isEmpty else {
             return text.contains("-----BEGIN ")
-                ? "its lines begin with blanks: remove them" : "it is no PEM file, which has a line -----BEGIN …-----"
+                ? "its lines are indented: remove the indentation" : "it is not a PEM file: it has no -----BEGIN …----- line"
         }
         func has(_ ending: String) -> Bool { labels.contains { $0.hasSuffix(ending) } }
         switch content {
         case .certificate:
             if has("CERTIFICATE") { return nil }
             if has("CERTIFICATE REQUEST") {
-                return "it has the request for a certificate, and not the one that an authority has signed"
+                return "it is a certificate signing request, not a certificate signed by a CA"
             }
             if has("PKCS7") { return "it is PKCS #7: openssl pkcs7 -print_certs writes its certificates as PEM" }
             return has("PRIVATE KEY") ? "it has a key and no certificate" : "it has no certificate"
         case .key:
             if has("ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
-                return "the key has a password, for which nobody can be asked: openssl pkey -in OLD -out NEW removes it"
+                return "the key has a password, which is not supported: openssl pkey -in OLD -out NEW removes it"
             }
             if has("OPENSSH PRIVATE KEY") { return "it has a key for SSH" }
             if has("PRIVATE KEY") { return nil }

@@ -1,6 +1,6 @@
 import COpenSSL
 
-/// A public key that checks signatures. OpenSSL counts references to it, and nothing changes it.
+/// A public key that verifies signatures. It is immutable, and reference-counted by OpenSSL.
 package final class PublicKey: @unchecked Sendable {
     package enum Family: CaseIterable, Sendable {
         case rsa, p256, p384, p521, ed25519
@@ -42,8 +42,8 @@ package final class PublicKey: @unchecked Sendable {
 
     deinit { EVP_PKEY_free(pointer) }
 
-    /// Whether `signature` is this key's for `message`. Signatures of the curves P-256 to P-521 are in DER. Ed25519 has
-    /// a hash of its own.
+    /// Whether `signature` is valid for `message`. Signatures of the curves P-256 to P-521 are in DER. Ed25519 has a
+    /// hash of its own.
     package func hasSigned(
         _ message: ArraySlice<UInt8>,
         signature: [UInt8],

@@ -1,6 +1,6 @@
 import COpenSSL
 
-/// SHA-256 of bytes that come in parts (FIPS 180-4), by the system's OpenSSL.
+/// Incremental SHA-256 (FIPS 180-4), using the system's OpenSSL.
 package final class SHA256 {
     private let context: OpaquePointer
 
@@ -16,7 +16,7 @@ package final class SHA256 {
         guard EVP_DigestUpdate(context, bytes, bytes.count) == 1 else { throw OpenSSLError("EVP_DigestUpdate") }
     }
 
-    /// Returns the digest (32 bytes) of everything since the last call, and begins anew.
+    /// Returns the digest (32 bytes) of everything since the last call, and resets the state.
     package func finish() throws(OpenSSLError) -> [UInt8] {
         var digest = [UInt8](repeating: 0, count: 32)
         guard EVP_DigestFinal_ex(context, &digest, nil) == 1, EVP_DigestInit_ex(context, EVP_sha256(), nil) == 1 else {

@@ -1,19 +1,19 @@
 import COpenSSL
 
-/// What the TLS connections of one kind have in common: whom they trust, and who they are. TLS 1.2 or newer;
+/// The configuration shared by TLS connections of one kind: trusted CAs and their own certificate. TLS 1.2 or newer;
 /// certificates are always verified.
 ///
-/// OpenSSL counts references to it and locks it by itself; nothing is changed after `init`.
+/// It is immutable after `init`, and OpenSSL handles reference counting and locking.
 package final class TLSContext: @unchecked Sendable {
     fileprivate let pointer: OpaquePointer
-    /// Servers with several certificates have a context for each, in a list that ends with null. The first one is
+    /// Servers with several certificates have a context for each, in a null-terminated list. The first one is
     /// `pointer`.
     private var others: UnsafeMutablePointer<OpaquePointer?>?
-    /// The authorities that it trusts have also signed its own certificate.
+    /// The CAs that it trusts have also signed its own certificate.
     private var isMutual = false
 
-    /// For clients. Files in PEM; `authorities` may be empty: those of the system; `certificate` and `key`: none is
-    /// shown.
+    /// For clients. The files are PEM. An empty `authorities` selects the system's CAs. If `certificate` and `key` are
+    /// empty, no client certificate is presented.
     package init(authorities: String = "", certificate: String = "", key: String = "") throws(OpenSSLError) {
         guard let context = SSL_CTX_new(TLS_client_method()) else { throw OpenSSLError("SSL_CTX_new") }
         pointer = context
@@ -29,29 +29,29 @@ package final class TLSContext: @unchecked Sendable {
         if !certificate.isEmpty { try TLSContext.show(certificate, key, in: context) }
     }
 
-    /// For both ends of a connection, each of which shows a certificate of the same authorities; TLS 1.3, where the
-    /// binding is one to this very connection (RFC 9266 3). Files in PEM.
+    /// For mTLS, where both ends present a certificate from the same CAs. Requires TLS 1.3, whose channel binding is
+    /// unique to the connection (RFC 9266 3). The files are PEM.
     package init(mutual authorities: String, certificate: String, key: String) throws(OpenSSLError) {
         guard let context = SSL_CTX_new(TLS_method()) else { throw OpenSSLError("SSL_CTX_new") }
         pointer = context
         isMutual = true
         guard vencejo_tls_require_1_3(context) == 1 else { throw OpenSSLError("SSL_CTX_set_min_proto_version") }
         SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nil)
-        // Every connection proves anew who it is.
+        // No session resumption: every connection authenticates from scratch.
         SSL_CTX_set_num_tickets(context, 0)
         vencejo_tls_never_resume(context)
         try TLSContext.trust(authorities, in: context)
         try TLSContext.show(certificate, key, in: context)
     }
 
-    /// For servers. A client that names its host gets the certificate for it, and any other client the first one.
+    /// For servers. The certificate is selected by SNI, and defaults to the first one.
     ///
     /// - Parameters:
-    ///   - identities: files in PEM, at least one pair. A certificate's file also has those between it and its
-    ///     authority.
-    ///   - clientAuthorities: a file in PEM. Clients have to show a certificate that these have signed. Empty: they
+    ///   - identities: at least one pair of PEM files. A certificate file also contains the intermediates up to its
+    ///     CA.
+    ///   - clientAuthorities: a PEM file of CAs. Clients must present a certificate signed by one. If empty, they
     ///     need none.
-    ///   - needsClientCertificate: Otherwise, clients may also show none.
+    ///   - needsClientCertificate: if false, a client certificate is optional.
     package init(
         serving identities: [(certificate: String, key: String)],
         clientAuthorities: String = "",
@@ -72,7 +72,7 @@ package final class TLSContext: @unchecked Sendable {
         for (context, identity) in zip(contexts, identities) {
             guard vencejo_tls_require_1_2(context) == 1 else { throw OpenSSLError("SSL_CTX_set_min_proto_version") }
             vencejo_tls_save_memory(context)
-            // Sessions that are resumed belong to this program.
+            // Restricts session resumption to this application.
             SSL_CTX_set_session_id_context(context, Array("vencejo".utf8), 7)
             try TLSContext.show(identity.certificate, identity.key, in: context)
             guard !clientAuthorities.isEmpty else { continue }
@@ -83,7 +83,7 @@ package final class TLSContext: @unchecked Sendable {
         }
     }
 
-    /// When the first of its own certificates expires. Between nodes, the authorities above it count, too.
+    /// When the first of its own certificates expires. Between nodes, the CAs in the chain count, too.
     package var expiry: CertificateExpiry {
         var first = expiry(of: pointer)
         var place = others
@@ -112,18 +112,18 @@ package final class TLSContext: @unchecked Sendable {
         _ key: String,
         in context: OpaquePointer
     ) throws(OpenSSLError) {
-        // Nobody is there to be asked for the pass phrase of an encrypted key.
+        // Never prompt for the passphrase of an encrypted key.
         SSL_CTX_set_default_passwd_cb(context) { _, _, _, _ in 0 }
         guard SSL_CTX_use_certificate_chain_file(context, certificate) == 1 else {
             throw OpenSSLError(.certificate, certificate)
         }
         let place = vencejo_tls_place_of_key(certificate, key)
-        // A context could also have a key of one kind and a certificate of another, of which it shows neither.
+        // OpenSSL would accept a key of one type with a certificate of another, and then use neither.
         guard place == 1, SSL_CTX_use_PrivateKey_file(context, key, X509_FILETYPE_PEM) == 1,
             SSL_CTX_check_private_key(context) == 1
         else {
             if place > 1 {
-                let reason = "the certificate of the key \(key) must be the first one, and is number \(place)"
+                let reason = "the certificate of the key \(key) must be the first one, but is number \(place)"
                 throw OpenSSLError(.certificate, certificate, reason: reason)
             }
             if place == 0 { throw OpenSSLError(.key, key, reason: "it is not the key of \(certificate)") }
@@ -146,7 +146,7 @@ package final class TLSContext: @unchecked Sendable {
 package struct CertificateExpiry: Equatable, Sendable {
     /// Negative if it has expired.
     package var secondsLeft: Int64
-    /// For how many seconds it was made.
+    /// The validity period in seconds.
     package var lifetime: Int64
 
     package init(secondsLeft: Int64, lifetime: Int64) {
@@ -154,12 +154,12 @@ package struct CertificateExpiry: Equatable, Sendable {
         self.lifetime = lifetime
     }
 
-    /// Whoever renews it should have done so. Certificates that last for a day are replaced in their last hours, and
-    /// those that last for years in their last month.
+    /// Whether renewal is overdue. Certificates that last for a day are replaced in their last hours, and those that
+    /// last for years in their last month.
     package var isNear: Bool { secondsLeft < min(30 * 86_400, lifetime / 4) }
 }
 
-/// Whom an authority has given a certificate: the common name and the organizations in its subject.
+/// The subject of a certificate: its common name and organizations.
 package struct CertificateHolder: Equatable, Sendable {
     static let organizationsMax = 64
 
@@ -169,25 +169,24 @@ package struct CertificateHolder: Equatable, Sendable {
     package var age: Int64
 }
 
-/// One end of one TLS connection, without a socket: bytes of the network go in and come out. Confined to whoever owns
-/// it.
+/// One end of a TLS connection, without a socket: the caller moves the encrypted bytes. Confined to its owner.
 package final class TLSSession {
     private let session: OpaquePointer
     /// A handshake still needs the context's list of certificates.
     private let context: TLSContext
     private let input: OpaquePointer
     private let output: OpaquePointer
-    /// The handshake is done, as far as this end knows: a client of TLS 1.3 hears of its own refusal later.
+    /// The handshake is done, as far as this end knows: a TLS 1.3 client only learns later that it was rejected.
     package private(set) var isConnected = false
-    /// What was to be sent before the handshake was done.
+    /// Plaintext queued before the handshake was done.
     private var waiting: [UInt8] = []
     /// Encrypted output that was already taken from `output`.
     private var encrypted: [UInt8] = []
-    /// The most plain bytes in one record of TLS. Input and output pass through OpenSSL's buffers in pieces of this
+    /// The most plaintext bytes in a TLS record. Input and output pass through OpenSSL's buffers in pieces of this
     /// size, because these never shrink.
     private static let recordSize = 16 << 10
 
-    /// A client of any holder of a certificate that the context trusts.
+    /// A client that accepts any trusted certificate, whatever its host name.
     package convenience init(connecting context: TLSContext) throws(OpenSSLError) {
         try self.init(context)
         SSL_set_connect_state(session)
@@ -224,10 +223,10 @@ package final class TLSSession {
 
     deinit { SSL_free(session) }
 
-    /// The version that was agreed, e.g. `TLSv1.3`.
+    /// The negotiated version, e.g. `TLSv1.3`.
     package var version: String { String(cString: SSL_get_version(session)) }
 
-    /// Who the peer is, according to its certificate. Nil if it has shown none.
+    /// The peer's identity from its certificate. Nil if it presented none.
     package var peer: CertificateHolder? {
         guard isConnected, let name = peerName(NID_commonName, 0) else { return nil }
         var organizations: [String] = []
@@ -247,7 +246,7 @@ package final class TLSSession {
     }
 
     /// Bytes that only the two ends of this connection know (RFC 9266's tls-exporter); a proof over them cannot be
-    /// passed on over another connection.
+    /// replayed on another connection.
     package func binding() throws(OpenSSLError) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: 32)
         let label = "EXPORTER-Channel-Binding"
@@ -256,10 +255,10 @@ package final class TLSSession {
         return bytes
     }
 
-    /// Begins the handshake; `takeOutput` has its first message.
+    /// Starts the handshake. `takeOutput` returns its first message.
     package func start() throws(OpenSSLError) { try shakeHands() }
 
-    /// Bytes of the network; what they say is appended to `plain`.
+    /// Decrypts bytes from the network, and appends the result to `plain`.
     package func receive(_ bytes: UnsafeRawBufferPointer, into plain: inout [UInt8]) throws(OpenSSLError) {
         var rest = bytes
         while !rest.isEmpty, !hasPeerEnded {
@@ -284,17 +283,17 @@ package final class TLSSession {
         try check(last, "SSL_read")
     }
 
-    /// The peer has said that it sends nothing more. Later input is ignored.
+    /// The peer has sent close_notify. Later input is ignored.
     package var hasPeerEnded: Bool { SSL_get_shutdown(session) & SSL_RECEIVED_SHUTDOWN != 0 }
 
-    /// Tells the peer that nothing more is sent. `takeOutput` has the message.
+    /// Queues close_notify, which `takeOutput` returns.
     package func end() {
         guard isConnected else { return }
         SSL_shutdown(session)
         ERR_clear_error()
     }
 
-    /// Encrypts; `takeOutput` has what goes to the network.
+    /// Encrypts the bytes. `takeOutput` returns the result.
     package func send(_ plain: [UInt8]) throws(OpenSSLError) {
         guard isConnected else {
             waiting += plain
@@ -304,7 +303,7 @@ package final class TLSSession {
         while place < plain.count {
             let size = min(plain.count - place, TLSSession.recordSize)
             ERR_clear_error()
-            // A BIO in memory takes everything.
+            // A memory BIO never does a partial write.
             let count = plain.withUnsafeBytes { SSL_write(session, $0.baseAddress! + place, Int32(size)) }
             guard count == size else { return try check(count, "SSL_write") }
             place += size
@@ -312,7 +311,7 @@ package final class TLSSession {
         }
     }
 
-    /// What is to be written to the network.
+    /// Removes and returns the bytes to write to the network.
     package func takeOutput() -> [UInt8] {
         drainOutput()
         defer { encrypted = [] }
@@ -338,7 +337,7 @@ package final class TLSSession {
         try send(early)
     }
 
-    /// Nothing for now, or an error.
+    /// Throws unless the result only means that there is nothing more to do for now.
     private func check(_ result: Int32, _ function: String) throws(OpenSSLError) {
         switch SSL_get_error(session, result) {
         case SSL_ERROR_WANT_READ, SSL_ERROR_WANT_WRITE, SSL_ERROR_ZERO_RETURN: return

@@ -10,10 +10,10 @@ package enum TOMLNode: Equatable, Sendable {
     /// Members in the order in which the document first names them. No key appears twice.
     case table([TOMLMember])
 
-    /// Reads a document of TOML 1.0 (https://toml.io/en/v1.0.0), whose root is a table.
+    /// Parses a TOML 1.0 document (https://toml.io/en/v1.0.0), whose root is a table.
     ///
-    /// Whatever the text is, this returns or throws, in a time that grows with its length. `TOMLBounds` says how much a
-    /// document may contain.
+    /// For any input, this returns or throws in time proportional to its length. `TOMLBounds` says how much a document
+    /// may contain.
     package static func parse(_ text: String) throws(TOMLSyntaxError) -> TOMLNode {
         var parser = TOMLParser(Array(text.utf8))
         return try parser.document()
@@ -43,9 +43,9 @@ package enum TOMLBounds {
 
 /// Why a document was refused.
 package struct TOMLSyntaxError: Error, Equatable {
-    /// Begins with 1.
+    /// 1-based.
     package let line: Int
-    /// In characters as Unicode counts them (scalars). Begins with 1.
+    /// 1-based, in Unicode scalars.
     package let column: Int
     /// What is wrong and how to write it instead. Never contains a value, because it could be a secret.
     package let reason: String

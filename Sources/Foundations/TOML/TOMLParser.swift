@@ -1,5 +1,5 @@
-/// Reads a document from its first to its last byte. Bytes are only taken after a look at them (`next`), so none can be
-/// read behind the end, and all recursion is bounded by `TOMLBounds.depth`.
+/// Parses a document in a single pass. It peeks at each byte (`next`) before consuming it, so it cannot read past the
+/// end. `TOMLBounds.depth` bounds all recursion.
 struct TOMLParser {
     private let bytes: [UInt8]
     private var position = 0
@@ -61,7 +61,7 @@ struct TOMLParser {
         }
     }
 
-    /// What may follow at the end of a line: a comment.
+    /// Consumes the end of a line, with an optional comment.
     private mutating func endLine() throws(TOMLSyntaxError) {
         skipBlanks()
         try skipComment()
@@ -78,7 +78,7 @@ struct TOMLParser {
     private static let nameRule =
         "names consist of the letters A to Z, digits, _ and -; others need double quotes around them"
 
-    /// A name, or several with dots between them, and the blanks after it.
+    /// A simple or dotted key, and the whitespace after it.
     private mutating func path(depth: Int) throws(TOMLSyntaxError) -> TOMLPath {
         var path = TOMLPath(last: try key())
         while true {
@@ -117,7 +117,7 @@ struct TOMLParser {
         if take("[") { return try array(from: start, depth: depth + 1) }
         if take("{") { return try inlineTable(from: start, depth: depth + 1) }
         while let next, !TOMLParser.endsWord(next) { position += 1 }
-        // A date and a time may have a blank between them.
+        // A date and a time may have a space between them.
         if position - start == 10, sees(" "), TOMLScalar.isDate(bytes[start..<position]),
             let digit = byte(1), TOMLScalar.isDigit(digit)
         {
@@ -143,7 +143,7 @@ struct TOMLParser {
                 try skipLines()
             }
             if sees("]") || take(",") { continue }
-            if next == nil { throw refusal("this list has no ] at its end", at: start) }
+            if next == nil { throw refusal("this list has no closing ]", at: start) }
             let line = place(of: start).line
             throw refusal("there must be a comma or a ] here, because of the [ in line \(line)")
         }
@@ -168,9 +168,9 @@ struct TOMLParser {
         }
     }
 
-    // MARK: Texts
+    // MARK: Strings
 
-    /// The rest of a text, after the quotes with which it begins at `start`.
+    /// Parses the rest of a string whose opening quotes are at `start`.
     private mutating func text(
         _ quote: Unicode.Scalar,
         from start: Int,
@@ -180,7 +180,7 @@ struct TOMLParser {
         while let byte = next {
             if take(quote) {
                 guard isMultiline else { return String(decoding: text, as: UTF8.self) }
-                // One or two quotes belong to the text, also in front of the three that end it.
+                // One or two quotes are part of the string, even directly before the closing three.
                 var quotes = 1
                 while quotes < 5, take(quote) { quotes += 1 }
                 for _ in 0..<(quotes < 3 ? quotes : quotes - 3) { text.append(byte) }
@@ -198,14 +198,14 @@ struct TOMLParser {
             }
         }
         let end = isMultiline ? "\(quote)\(quote)\(quote)" : "\(quote)"
-        throw refusal("this text has no \(end) at its end", at: start)
+        throw refusal("this string has no closing \(end)", at: start)
     }
 
     private mutating func escape(into text: inout [UInt8], isMultiline: Bool) throws(TOMLSyntaxError) {
         let start = position
         position += 1
         if isMultiline {
-            // A backslash at the end of a line joins it with the next text.
+            // A backslash at the end of a line skips all whitespace that follows.
             skipBlanks()
             if takeLineEnd() {
                 repeat { skipBlanks() } while takeLineEnd()
@@ -226,7 +226,7 @@ struct TOMLParser {
             guard let scalar = Unicode.Scalar(number) else { throw refusal("Unicode has no such character", at: start) }
             return text.append(contentsOf: UTF8.encode(scalar) ?? UTF8.encodedReplacementCharacter)
         }
-        throw refusal("write a backslash as \\\\, or put the text in single quotes", at: start)
+        throw refusal("write a backslash as \\\\, or put the string in single quotes", at: start)
     }
 
     private static let escapes: [(Unicode.Scalar, UInt8)] = [
@@ -234,11 +234,11 @@ struct TOMLParser {
     ]
     private static let unicodeEscapes: [(Unicode.Scalar, Int)] = [("u", 4), ("U", 8)]
 
-    // MARK: Blanks
+    // MARK: Whitespace
 
     private mutating func skipBlanks() { while sees(" ") || sees("\t") { position += 1 } }
 
-    /// Blanks, line ends and comments in an array.
+    /// Skips whitespace, newlines and comments in an array.
     private mutating func skipLines() throws(TOMLSyntaxError) {
         repeat {
             skipBlanks()
@@ -294,12 +294,12 @@ struct TOMLParser {
             || byte == UInt8(ascii: "_") || byte == UInt8(ascii: "-")
     }
 
-    /// Ends a value without quotes.
+    /// Whether the byte terminates an unquoted value.
     private static func endsWord(_ byte: UInt8) -> Bool {
         byte <= 0x20 || ",]}#=".utf8.contains(byte)
     }
 
-    // MARK: Refusals
+    // MARK: Errors
 
     private mutating func count(at position: Int) throws(TOMLSyntaxError) {
         values += 1
@@ -308,7 +308,7 @@ struct TOMLParser {
 
     private func check(depth: Int, at position: Int) throws(TOMLSyntaxError) {
         if depth > TOMLBounds.depth {
-            throw refusal("more than \(TOMLBounds.depth) tables and lists inside of each other", at: position)
+            throw refusal("more than \(TOMLBounds.depth) levels of nested tables and lists", at: position)
         }
     }
 

@@ -1,4 +1,4 @@
-/// Reads values without quotes: truth values, numbers, dates and times.
+/// Parses unquoted values: booleans, numbers, dates and times.
 enum TOMLScalar {
     struct Refusal: Error { let reason: String }
 
@@ -11,16 +11,16 @@ enum TOMLScalar {
         throw Refusal(reason: advice(word))
     }
 
-    /// How to write what this probably is. Does not repeat it, because it could be a secret.
+    /// Suggests how to write the intended value. Never quotes it, because it could be a secret.
     private static func advice(_ word: ArraySlice<UInt8>) -> String {
         let start = String(decoding: word.prefix(6), as: UTF8.self).lowercased()
         if ["true", "false", "yes", "no", "on", "off"].contains(start) {
-            return "write true or false, in small letters"
+            return "write true or false, in lower case"
         }
         if let first = start.unicodeScalars.first, "“”„‟‘’‚‛«»".unicodeScalars.contains(first) {
             return "these are typographic quotes: write \" instead"
         }
-        return "texts need double quotes around them, and so do numbers with a unit, such as \"5s\""
+        return "strings need double quotes around them, and so do numbers with a unit, such as \"5s\""
     }
 
     // MARK: Numbers
@@ -37,7 +37,7 @@ enum TOMLScalar {
 
     private static let radixes: [(prefix: String, radix: Int)] = [("0x", 16), ("0o", 8), ("0b", 2)]
 
-    /// Nil if this is no number.
+    /// Nil if this is not a number.
     private static func number(_ word: ArraySlice<UInt8>) throws(Refusal) -> TOMLNode? {
         var rest = word
         for (prefix, radix) in radixes where word.starts(with: prefix.utf8) {
@@ -58,7 +58,7 @@ enum TOMLScalar {
             guard takeDigits(&rest) else { return nil }
         }
         guard rest.isEmpty else { return nil }
-        if hasZero { throw Refusal(reason: "numbers have no zeros in front; texts need double quotes around them") }
+        if hasZero { throw Refusal(reason: "numbers have no leading zeros; strings need double quotes around them") }
         if isInteger { return try integer(word, radix: 10) }
         return Double(withoutUnderscores(word)).map(TOMLNode.float)
     }
@@ -74,7 +74,7 @@ enum TOMLScalar {
         String(decoding: word.filter { $0 != UInt8(ascii: "_") }, as: UTF8.self)
     }
 
-    /// Takes digits, which may have single underscores between them. Returns whether there were any.
+    /// Consumes digits, which may have single underscores between them. Returns whether there were any.
     private static func takeDigits(_ rest: inout ArraySlice<UInt8>, radix: Int = 10) -> Bool {
         var endsWithDigit = false
         while let byte = rest.first {
@@ -107,7 +107,7 @@ enum TOMLScalar {
         return (1...12).contains(month) && (1...days).contains(day)
     }
 
-    /// `2026-12-24`, `18:00:00.5`, or both with `T` or a blank between them, and `Z` or an offset such as `+01:00`.
+    /// `2026-12-24`, `18:00:00.5`, or both with `T` or a space between them, and `Z` or an offset such as `+01:00`.
     private static func isDateOrTime(_ word: ArraySlice<UInt8>) -> Bool {
         guard isDate(word.prefix(10)) else { return isTime(word) }
         var rest = word.dropFirst(10)

@@ -22,8 +22,7 @@ struct TOMLConflict: Error {
 
 /// The tables of a document while it is read, with TOML's rules on who may add to which table.
 ///
-/// Tables refer to each other by number, and a dictionary finds their keys, so that each step takes the same time
-/// however many there are.
+/// Tables refer to each other by number, and a dictionary finds their keys, so that each step takes constant time.
 struct TOMLTables {
     /// What a key stands for.
     private enum Content {
@@ -54,7 +53,7 @@ struct TOMLTables {
         var members: [Member] = []
     }
 
-    /// Compares keys by their bytes. `String` takes two spellings of é for the same.
+    /// Compares keys by their bytes. `String` treats composed and decomposed é as equal.
     private struct Place: Hashable {
         let table: Int
         let key: [UInt8]
@@ -107,7 +106,7 @@ struct TOMLTables {
             table = inner
         }
         if let member = member(path.last, of: table) {
-            throw conflict(path.last, member, "this name is set already: remove one of the two")
+            throw conflict(path.last, member, "this name is already set: remove one of the two")
         }
         add(path.last, .value(value), to: table)
     }
@@ -121,7 +120,7 @@ struct TOMLTables {
         case .list: throw conflict(path.last, member, "this table has [[ ]] elsewhere: write it the same way here")
         case .table(let table):
             guard tables[table].origin == .implied else {
-                throw conflict(path.last, member, "this table is there already: put all of its settings together")
+                throw conflict(path.last, member, "this table is already defined: put all of its settings together")
             }
             tables[table].origin = .header
             return table
@@ -183,7 +182,7 @@ struct TOMLTables {
     }
 
     private func noTable(_ key: TOMLKey, _ earlier: Member) -> TOMLConflict {
-        conflict(key, earlier, "this name has a value already, and cannot be a table too")
+        conflict(key, earlier, "this name already has a value, and cannot be a table too")
     }
 
     private func conflict(_ key: TOMLKey, _ earlier: Member, _ reason: String) -> TOMLConflict {

@@ -1,7 +1,7 @@
 /// The list of the files that an AOF consists of since Redis 7. Source: aof.c of Redis 7.0 (aofLoadManifestFromFile).
 package enum AOFManifest {
-    /// Returns the names of the files in the order in which they are read, or nil if the text is no manifest. Files of
-    /// the history are left out, because a newer base has replaced them.
+    /// Returns the names of the files in the order in which they are read, or nil if the text is not a manifest.
+    /// History files are left out, because a newer base has replaced them.
     package static func files(of text: String) -> [String]? {
         var base: [String] = []
         var increments: [(sequence: Int, name: String)] = []

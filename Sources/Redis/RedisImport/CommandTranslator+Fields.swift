@@ -1,9 +1,9 @@
 import Keys
 import Primitives
 
-/// Commands that let fields of hashes expire. Source: t_hash.c of Redis 7.4 and 8.
+/// Hash field expiry commands. Source: t_hash.c of Redis 7.4 and 8.
 extension CommandTranslator {
-    /// Writes fields and lets them expire as before, which HSET would not.
+    /// Sets fields but keeps their expiry times, which HSET would clear.
     private static let keepingWriter = """
         for i = 1, #ARGV, 2 do
           local time = redis.call('HPEXPIRETIME', KEYS[1], 'FIELDS', 1, ARGV[i])[1]
@@ -53,7 +53,8 @@ extension CommandTranslator {
         return commands
     }
 
-    /// Returns a RESTORE of a hash with fields that expire as commands whose times can be held back. Nil for others.
+    /// Splits a RESTORE of a hash with expiring fields into commands whose expiry times can be held back. Returns nil
+    /// for other values.
     mutating func restoringCommands(_ words: [[UInt8]], _ now: Int64) -> [[[UInt8]]]? {
         guard words.count > 3, let type = words[3].first, RDBLayout.hasDeadlines(type) else { return nil }
         var rest = words[3].dropFirst().dropLast(RedisDump.footer)

@@ -1,15 +1,14 @@
 import Keys
 import Primitives
 
-/// Turns the commands of a Redis server for its replicas, and those of AOF files, into commands that a node of Vencejo
-/// carries out with the same result.
+/// Translates commands from a Redis replication stream or AOF file into equivalent commands for a Vencejo node.
 package struct CommandTranslator {
     package enum Outcome: Equatable {
         /// Commands for the current database.
         case apply([[[UInt8]]])
-        /// It concerns no keys.
+        /// The command affects no keys.
         case ignored
-        /// The source asks how far everything has been taken.
+        /// The source requests an acknowledgement of the replication offset.
         case acknowledge
         case refused(String)
     }
@@ -32,7 +31,7 @@ package struct CommandTranslator {
         self.limit = limit
     }
 
-    /// - Parameter now: in milliseconds since 1970. Expiries that are relative begin now, as on a replica.
+    /// - Parameter now: in milliseconds since 1970. Relative expiry times count from now, as on a replica.
     package mutating func translate(_ words: [[UInt8]], now: Int64) -> Outcome {
         let name = CommandTranslator.upper(words[0])
         switch name {
@@ -46,7 +45,7 @@ package struct CommandTranslator {
         case "EXEC":
             isInTransaction = false
             return .ignored
-        // Messages are not kept, so a reader of the old server has them already.
+        // Pub/Sub messages are not stored, and the source has already delivered them to its subscribers.
         case "PING", "PUBLISH", "SPUBLISH": return .ignored
         case "REPLCONF":
             return words.count > 1 && CommandTranslator.upper(words[1]) == "GETACK" ? .acknowledge : .ignored
@@ -55,12 +54,12 @@ package struct CommandTranslator {
         }
         var words = words
         switch name {
-        // The answer would carry what is taken away, which may be large.
+        // The reply would contain the popped elements, which may be large.
         case "LPOP", "RPOP":
             let count = words.count > 2 ? Decimal.integer(words[2]) ?? 1 : 1
             let range = name == "LPOP" ? (count, -1) : (0, -1 - count)
             words = [Array("LTRIM".utf8), words[1], Decimal.bytes(of: range.0), Decimal.bytes(of: range.1)]
-        // The mark of the import is in one of the databases that change places, and is written again afterwards.
+        // The progress key must not move with a swapped database. It is written again afterwards.
         case "SWAPDB": return .apply([[Array("DEL".utf8), ImportProgress.key], words])
         // The keys may belong to different key partitions.
         case "MSET" where words.count > 3:
@@ -88,8 +87,8 @@ package struct CommandTranslator {
         return .apply(pieces(words))
     }
 
-    /// Removes the options of an XADD that Redis has since 8.2: how it treats references of groups, and by what a
-    /// producer recognizes its repeats. Returns nil for a repeat, which adds nothing: only such a one still has no ID.
+    /// Strips the XADD options of Redis 8.2 and later: consumer group reference handling and producer idempotency.
+    /// Returns nil for a duplicate, which adds nothing. Only duplicates are replicated without an assigned ID.
     private func withoutNewerOptions(_ words: [[UInt8]]) -> [[UInt8]]? {
         // A number or an ID follows them.
         let options = ["MAXLEN", "MINID", "=", "~", "LIMIT"]
@@ -114,7 +113,7 @@ package struct CommandTranslator {
         return words
     }
 
-    /// Returns a SET as commands that are not too large.
+    /// Splits a SET into commands that fit the size limit.
     private func pieces(_ words: [[UInt8]]) -> [[[UInt8]]] {
         let value = words[2]
         guard value.count > limit else { return [words] }
@@ -181,8 +180,8 @@ package struct CommandTranslator {
         return Decimal.bytes(of: holdsExpiries ? held.hold(time) : time)
     }
 
-    /// True for commands that a source also sends when a key or a field has expired, which goes on after the last
-    /// writer has gone.
+    /// True for commands that a source also sends when a key or a field has expired, which continues after all clients
+    /// have stopped writing.
     package static func mayBeExpiry(_ words: [[UInt8]]) -> Bool {
         ["DEL", "UNLINK", "HDEL"].contains(upper(words[0]))
     }

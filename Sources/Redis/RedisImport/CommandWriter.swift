@@ -1,12 +1,11 @@
 import DequeModule
 import RESP
 
-/// Carries out the commands of a source in their order, and each of them once, even if the connection or the node that
-/// carries them out is lost.
+/// Applies a source's commands in order and exactly once, even if the connection or the target node is lost.
 ///
-/// Commands travel in transactions, one at a time, whose last command writes how far the source has been taken
-/// (`ImportProgress`). After a loss, that key says whether the transaction has taken effect. If the keys of a
-/// transaction belong to several key partitions, or a node does not know one of the commands, they travel one by one.
+/// Commands are sent in transactions, with one in flight at a time. The last command of each records the source's
+/// position (`ImportProgress`), so after a reconnect that key shows whether the transaction took effect. If a
+/// transaction spans key partitions, or a node does not know one of its commands, they are sent one by one.
 package struct CommandWriter {
     package enum Label: Sendable {
         case preparation
@@ -40,7 +39,7 @@ package struct CommandWriter {
     private var open = Step()
     private var gathered = 0
     private var sent: Step?
-    /// Where the source is behind what was sent, if only commands that concern no keys have followed.
+    /// The source's position beyond what was sent, if none of the commands since then affected keys.
     private var behind: ReplicationPosition?
     private var isOneByOne = false
     private var isSpread = false
@@ -53,7 +52,7 @@ package struct CommandWriter {
 
     /// False if the source must wait.
     package var hasRoom: Bool { gathered < 8 * CommandWriter.batchSize }
-    /// True if nothing is on its way. Commands of an incomplete transaction may be left.
+    /// True if nothing is queued or in flight. Commands of an incomplete transaction may be left.
     package var isIdle: Bool { steps.isEmpty && sent == nil }
     /// True if the next transaction may be sent.
     package var isAnswered: Bool { sent == nil }
@@ -95,7 +94,7 @@ package struct CommandWriter {
         open = Step()
     }
 
-    /// Sends what has gathered, if the last transaction is answered.
+    /// Sends the queued commands, unless a transaction is still in flight.
     package mutating func flush() {
         if mustSendAgain, let sent {
             mustSendAgain = false
@@ -135,7 +134,7 @@ package struct CommandWriter {
         if !isOneByOne { session.send("EXEC", label: .transaction) }
     }
 
-    // MARK: Answers
+    // MARK: Replies
 
     package mutating func receive(_ bytes: UnsafeRawBufferPointer) throws(TargetFailure) {
         do {
@@ -143,7 +142,7 @@ package struct CommandWriter {
         } catch let failure as TargetFailure {
             throw failure
         } catch {
-            throw .interrupted("a node has answered \(error)")
+            throw .interrupted("a node replied \(error)")
         }
     }
 
@@ -192,8 +191,8 @@ package struct CommandWriter {
         }
     }
 
-    /// A key that the source changed in the last moment of its life may have expired here. The source will delete it,
-    /// too, so nothing is missing.
+    /// A key that the source changed just before its expiry may have expired here. The source will delete it, too, so
+    /// nothing is missing.
     private static func isAboutExpiredKey(_ error: String) -> Bool {
         ["ERR no such key", "ERR The XGROUP subcommand requires the key to exist", "NOGROUP"].contains {
             error.hasPrefix($0)
@@ -208,7 +207,7 @@ package struct CommandWriter {
         sent = nil
     }
 
-    /// Continues over a new connection. `found` is what the key of the import says now.
+    /// Continues over a new connection. `found` is the current value of the progress key.
     package mutating func reconnect(found: ImportProgress?) throws(TargetFailure) {
         session = TargetSession()
         guard let batch = sent else { return }

@@ -1,11 +1,11 @@
 import Primitives
 import RESP
 
-/// Gives keys, and fields of hashes, their real expiries back when an import has caught up; see `HeldExpiry`.
+/// Restores the real expiry times of keys and hash fields once an import has caught up; see `HeldExpiry`.
 ///
-/// It walks through all keys of a node in steps. Nobody may write between the questions of one step.
+/// It scans all keys of a node in steps. No writes may happen between the requests of one step.
 package struct ExpiryRelease {
-    /// Asks the node, and returns its replies, none of which is an error.
+    /// Sends commands to the node and returns its replies, none of which is an error.
     package typealias Node<Failure: Error> = ([[[UInt8]]]) throws(Failure) -> [RESPValue]
 
     package enum Progress {
@@ -20,24 +20,24 @@ package struct ExpiryRelease {
     private static let expire = Array("PEXPIREAT".utf8)
 
     private let includesFields: Bool
-    /// The databases of the current walk, of which the first is being looked through.
+    /// The databases left in this pass. The first one is being scanned.
     private var databases: ArraySlice<Int>?
     private var cursor = ExpiryRelease.zero
     /// The database of the last page of keys.
     private var database = 0
-    /// Hashes of the last page whose fields have not all been looked at, and how far each of them is.
+    /// Hashes from the last page that are not fully scanned yet, each with its cursor.
     private var hashes: ArraySlice<(key: [UInt8], cursor: [UInt8])> = []
-    /// The number of expiries that the current walk has given back.
+    /// The number of expiry times restored in this pass.
     private var released = 0
     private var writtenBefore = 0
 
     /// - Parameter includesFields: whether fields may have expiries, too. They take much longer to find.
     package init(includesFields: Bool) { self.includesFields = includesFields }
 
-    /// Takes the next step. `written` is the number of commands that others have carried out.
+    /// Runs the next step. `written` counts the commands that other connections have applied.
     ///
-    /// A key that changes its name during a walk may be missed. If anything was written, another walk follows, until
-    /// one finds nothing to do.
+    /// A key that is renamed during a pass may be missed. If anything was written, another pass follows, until one
+    /// finds nothing to do.
     package mutating func advance<Failure: Error>(
         written: Int,
         _ ask: Node<Failure>
@@ -130,7 +130,7 @@ package struct ExpiryRelease {
         return .underWay
     }
 
-    // MARK: Words
+    // MARK: Commands and replies
 
     private static func words(_ texts: String...) -> [[UInt8]] { texts.map { Array($0.utf8) } }
 

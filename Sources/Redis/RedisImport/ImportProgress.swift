@@ -1,14 +1,14 @@
 import Primitives
 import RESP
 
-/// The key in which an import notes how far it is. It is there from the first key that is taken until the import has
-/// ended well, so that an import that was interrupted is recognized.
+/// The key in which an import records its progress. It exists from the first imported key until the import succeeds, so
+/// that an interrupted import can be detected.
 package struct ImportProgress: Equatable, Sendable {
     package static let key = Array("vencejo:import".utf8)
 
     /// The address of the server or the path of the file.
     package var source: String
-    /// Up to where the commands are there. Nil while the snapshot is not complete.
+    /// The position up to which commands are applied. Nil until the snapshot is complete.
     package var position: ReplicationPosition?
     /// The database that the source's next command concerns.
     package var database = 0
@@ -35,9 +35,9 @@ package struct ImportProgress: Equatable, Sendable {
     package var command: [[UInt8]] { [Array("SET".utf8), ImportProgress.key, Array(text.utf8)] }
 }
 
-/// Expiries during an import. A replica of Redis deletes nothing by itself, because the master may still extend the
-/// time of a key that has expired for the replica. An import therefore adds centuries to all expiries until it has
-/// caught up. If a key expires, the source says so by a DEL.
+/// Expiries during an import. A Redis replica expires nothing by itself, because the master may still extend the TTL of
+/// a key that has expired for the replica. An import therefore adds centuries to all expiries until it has caught up.
+/// If a key expires, the source sends a DEL.
 package struct HeldExpiry: Sendable {
     package static let keys = HeldExpiry(delay: 1 << 50, reach: 1 << 49)
     /// For fields of hashes, whose deadlines must be below 1 << 46.
@@ -49,15 +49,15 @@ package struct HeldExpiry: Sendable {
 
     package func hold(_ time: Int64) -> Int64 {
         if time > 0, time < reach { return time + delay }
-        // A real time among those that are held back would be taken for one of them later.
+        // A real time in the held-back range would later be mistaken for a held-back one.
         return isHeld(time) ? delay - 1 : time
     }
 
     /// Returns the real time of an expiry that is held back, or nil for others.
     package func release(_ time: Int64) -> Int64? { isHeld(time) ? time - delay : nil }
 
-    /// Holds the time of an HPEXPIREAT back, which is the only command of a large value that has one. Returns other
-    /// commands as they are.
+    /// Holds back the time of an HPEXPIREAT, the only command with a time among those that write a large value. Returns
+    /// other commands unchanged.
     static func holdingFields(_ words: [[UInt8]]) -> [[UInt8]] {
         guard isFieldExpiry(words), let time = Decimal.integer(words[2]) else { return words }
         var words = words

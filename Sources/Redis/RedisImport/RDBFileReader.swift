@@ -18,7 +18,7 @@ package struct RDBKey: Equatable, Sendable {
     package var expiresAt: Int64?
 }
 
-/// Why something is not taken.
+/// Why something is not imported.
 package enum RDBRefusal: String, Sendable, CaseIterable {
     case moduleValue = "value of a module"
     case moduleData = "data of a module"
@@ -26,9 +26,9 @@ package enum RDBRefusal: String, Sendable, CaseIterable {
     case largeElement = "value with an element that is too large for a command"
 }
 
-/// Reads an RDB file from pieces of any size, and gives its keys in their order.
+/// Reads an RDB file from chunks of any size, and returns its keys in order.
 ///
-/// It keeps one value at most, and of a value that is too large for RESTORE only a part.
+/// It buffers at most one value, or just a part of it if the value is too large for RESTORE.
 package struct RDBFileReader {
     package enum Event: Equatable {
         /// A key with its payload for RESTORE.
@@ -37,7 +37,7 @@ package struct RDBFileReader {
         /// a value is followed by `completed`.
         case commands(RDBKey, [[[UInt8]]])
         case completed(RDBKey)
-        /// The code of a library of functions.
+        /// The code of a function library.
         case library([UInt8])
         /// Something that is left out. If the key has been written in part, it must be deleted.
         case refused(RDBRefusal, RDBKey?, isPartial: Bool)
@@ -57,22 +57,22 @@ package struct RDBFileReader {
         case end
     }
 
-    /// The largest payload that is given as a whole, and the largest element of a larger value.
+    /// The largest payload that is returned whole, and the largest element of a larger value.
     private let limit: Int
     private var buffer: [UInt8] = []
     /// Where the current part begins: what is before it is not needed any more.
     private var start = 0
-    /// How far `walker` is.
+    /// The position of `walker`.
     private var position = 0
     private var walker = RDBWalker([])
     private var pieces = RDBPieces(key: [], type: 0, limit: 0)
     private var stage = Stage.magic
     private var isValkey = false
-    /// What the current value has that nodes do not keep.
+    /// The trailing items of the current value, which nodes do not store.
     private var tail: [RDBItem] = []
     private var version = 0
     private var key = RDBKey(database: 0, name: [])
-    /// Of everything before `start`.
+    /// The checksum of everything before `start`.
     private var checksum: UInt64 = 0
 
     package init(limit: Int) { self.limit = limit }
@@ -89,7 +89,7 @@ package struct RDBFileReader {
         buffer.append(contentsOf: bytes)
     }
 
-    /// Reads the beginning, which says what the file is. Returns false if more bytes are needed.
+    /// Reads the file header. Returns false if more bytes are needed.
     mutating func readHead() throws(RDBFileError) -> Bool {
         guard case .magic = stage else { return true }
         guard buffer.count - start >= 9 else { return false }
@@ -153,7 +153,7 @@ package struct RDBFileReader {
         }
     }
 
-    /// Returns the bytes up to where the walker is, which are not needed here any more.
+    /// Consumes and returns the bytes up to the walker's position.
     private mutating func take() -> ArraySlice<UInt8> { take(position - start) }
 
     private mutating func take(_ count: Int) -> ArraySlice<UInt8> {
@@ -194,7 +194,7 @@ package struct RDBFileReader {
             let hasProducers = !isValkey && first == RDBLayout.streamWithProducers
             let type = hasProducers ? RDBLayout.stream : first
             tail = hasProducers ? RDBLayout.producers : []
-            // From here on, the two servers use the same numbers for different types.
+            // From here on, Redis and Valkey use the same numbers for different types.
             guard RDBLayout.items(of: type) != nil,
                 type < RDBLayout.valkeyHash || isValkey == (type == RDBLayout.valkeyHash)
             else { throw .unknownType(first) }
@@ -224,7 +224,7 @@ package struct RDBFileReader {
         return nil
     }
 
-    /// Returns the key, whose value has ended. An expiry concerns one key only.
+    /// Returns the key whose value was just read, and resets the expiry, which applies to one key only.
     private mutating func finishKey() -> RDBKey {
         defer { key.expiresAt = nil }
         return key

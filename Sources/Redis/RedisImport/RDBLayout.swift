@@ -8,7 +8,7 @@ enum RDBItem: Sendable {
     case textScore
     /// A count, and that many times the same items.
     case rows([RDBItem])
-    /// What a module has written: items, each behind a number that says what it is, up to a 0.
+    /// Module data: items prefixed by a type number, terminated by 0.
     case module
 }
 
@@ -61,8 +61,8 @@ enum RDBLayout {
     /// Streams since Redis 8.6: `stream`, followed by `producers`.
     static let streamWithProducers: UInt8 = 26
 
-    /// By which messages a stream recognizes repeated ones: two settings, the IDs of each producer's messages with
-    /// those of their entries, and two counters.
+    /// A stream's deduplication state: two settings, each producer's message IDs with their entry IDs, and two
+    /// counters.
     static let producers: [RDBItem] = [
         .number, .number, .rows([.string, .rows([.string, .number, .number])]), .number, .number,
     ]
@@ -71,7 +71,7 @@ enum RDBLayout {
         [valkeyHash, expiringHash, expiringHashListpack].contains(type)
     }
 
-    /// Returns what a value of this type consists of, or nil if this program does not know the type.
+    /// Returns what a value of this type consists of, or nil if this version does not know the type.
     static func items(of type: UInt8) -> [RDBItem]? { Int(type) < values.count ? values[Int(type)] : nil }
 
     private static let values: [[RDBItem]?] = (0...25).map { type in
@@ -117,7 +117,7 @@ struct RDBWalker {
     }
 
     private var frames: [Frame]
-    /// The number of bytes that are passed over before the next item.
+    /// The number of bytes to skip before the next item.
     private var ahead: UInt64 = 0
 
     init(_ items: [RDBItem]) { frames = [Frame(items: items, rounds: 1)] }

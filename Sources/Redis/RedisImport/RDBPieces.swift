@@ -22,7 +22,7 @@ struct RDBPieces {
         case end
     }
 
-    /// After this many bytes, a command is long enough.
+    /// The size in bytes at which a new command is started.
     private static let commandSize = 256 << 10
 
     private let key: [UInt8]
@@ -32,7 +32,7 @@ struct RDBPieces {
     private var unpacker = LZFUnpacker()
     /// The earliest deadline of a field. Those of the fields are relative to it, plus one.
     private var firstDeadline: UInt64 = 0
-    /// How far the end of the current part has been looked for.
+    /// The state of the search for the end of the current part.
     private var search: (walker: RDBWalker, position: Int)?
 
     init(key: [UInt8], type: UInt8, limit: Int) {
@@ -326,14 +326,14 @@ private enum StreamEnd {
     }
 }
 
-/// Unpacks a string that Redis has packed with LZF, a piece at a time. Only the last 8 KiB of the text can be repeated.
-/// Source: http://oldhome.schmorp.de/marc/liblzf.html
+/// Decompresses an LZF string incrementally. Back-references only reach the last 8 KiB of output. Source:
+/// http://oldhome.schmorp.de/marc/liblzf.html
 struct LZFUnpacker {
     private static let reach = 8192
     private var window: [UInt8] = []
 
-    /// Returns at least so many bytes of text, if the input has them, and the number of bytes that were read. Nil if
-    /// the input is damaged.
+    /// Returns at least `count` decompressed bytes, if the input has them, and the number of bytes that were read. Nil
+    /// if the input is damaged.
     mutating func unpack(_ input: ArraySlice<UInt8>, atLeast count: Int) -> (text: [UInt8], consumed: Int)? {
         var output = window
         var rest = input

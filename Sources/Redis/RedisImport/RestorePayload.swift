@@ -1,6 +1,6 @@
 import Keys
 
-/// The payload of a RESTORE that a source has carried out.
+/// The payload of a RESTORE that a source has executed.
 enum RestorePayload {
     /// The newest RDB version that nodes accept in a payload.
     private static let newestVersion = 12

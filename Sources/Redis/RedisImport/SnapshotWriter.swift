@@ -9,7 +9,7 @@ package struct SnapshotWriter {
     private static let restore = Array("RESTORE".utf8)
     private static let options = [Array("REPLACE".utf8), Array("ABSTTL".utf8)]
     private static let never = Array("0".utf8)
-    /// How many bytes without an answer a connection may have.
+    /// The maximum number of bytes in flight per connection.
     private static let window = 4 << 20
 
     package var lanes: [Session]
@@ -18,7 +18,7 @@ package struct SnapshotWriter {
     package private(set) var keys = 0
     private var databases: [Int]
     private let holdsExpiries: Bool
-    /// The names of the libraries of functions that were written.
+    /// The names of the function libraries that were written.
     package private(set) var libraries: [String] = []
     /// Whether fields that expire were written.
     package private(set) var hasFieldDeadlines = false
@@ -77,7 +77,7 @@ package struct SnapshotWriter {
         lanes[lane].send(words, key.name)
     }
 
-    /// Takes answers of one connection.
+    /// Handles the replies on one connection.
     package mutating func receive(_ bytes: UnsafeRawBufferPointer, lane: Int) throws(TargetFailure) {
         do {
             for reply in try lanes[lane].receive(bytes) {
@@ -89,7 +89,7 @@ package struct SnapshotWriter {
         } catch let failure as TargetFailure {
             throw failure
         } catch {
-            throw .interrupted("a node has answered \(error)")
+            throw .interrupted("a node replied \(error)")
         }
     }
 }

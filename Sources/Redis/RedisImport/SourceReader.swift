@@ -1,9 +1,9 @@
 import Primitives
 import RESP
 
-/// A place in the stream of commands of a Redis server. Source: replication.c of Redis 7.0.
+/// A position in a Redis server's replication stream. Source: replication.c of Redis 7.0.
 package struct ReplicationPosition: Equatable, Sendable {
-    /// Names the history that the offset belongs to.
+    /// The replication ID, which identifies the history that the offset belongs to.
     package var id: String
     package var offset: Int64
 
@@ -15,43 +15,42 @@ package struct ReplicationPosition: Equatable, Sendable {
 
 /// Why a source cannot be read.
 package enum SourceError: Error, Equatable {
-    /// The server refuses, and will refuse again.
+    /// The server rejected the request, and a retry will not help.
     case refused(String)
-    /// The server asks to come back later.
+    /// The server is not ready. Retry later.
     case notReady(String)
     case file(RDBFileError)
-    /// A file that another program has packed, with the command that unpacks it.
+    /// A compressed file, with the command that decompresses it.
     case packed(with: String)
     case malformed(String)
 }
 
-/// Reads what Redis gives away: the stream for its replicas, and its RDB and AOF files. All of them begin with a
-/// snapshot, commands, or both.
+/// Reads a Redis replication stream, RDB file or AOF file. Each consists of a snapshot, commands, or both.
 package struct SourceReader {
     package enum Event: Equatable {
-        /// Everything begins anew: a snapshot follows, whose format is known, or commands.
+        /// A full sync starts. Either a snapshot in a known format or commands follow.
         case fullCopy
-        /// The commands go on from where the last connection has ended.
+        /// Replication resumes where the last connection left off.
         case resumed
         case record(RDBFileReader.Event)
         case command([[UInt8]])
     }
 
     private enum Stage {
-        /// The answers to the commands that are still to be sent, of which the last is PSYNC.
+        /// Sending the handshake commands and reading their replies. The last one is PSYNC.
         case handshake
         case transferHead
         case detection
         case snapshotHead
         case snapshot
-        /// The mark that ends a snapshot whose size was not known before.
+        /// The EOF marker of a snapshot whose size was not known in advance.
         case endMark([UInt8])
         case commands
     }
 
-    /// What the server is to be sent.
+    /// The bytes to send to the server.
     package var output: [UInt8] = []
-    /// Behind the last event; nil for files.
+    /// The position after the last event. Nil for files.
     package private(set) var position: ReplicationPosition?
     private var requests: [RESPCommand] = []
     private var stage: Stage
@@ -70,7 +69,7 @@ package struct SourceReader {
         stage = .detection
     }
 
-    /// Speaks with a server as one of its replicas, and goes on from `position` if it can.
+    /// Connects to a server as a replica, and resumes from `position` if possible.
     package init(limit: Int, user: String, password: String, from position: ReplicationPosition?) {
         self.init(limit: limit)
         stage = .handshake
@@ -95,10 +94,10 @@ package struct SourceReader {
         }
     }
 
-    /// Tells the server how far everything has been taken, or, while a snapshot arrives, that somebody is there.
+    /// Acknowledges the applied offset to the server. During a snapshot transfer, this serves as a keepalive.
     ///
-    /// Before the snapshot, a replica must be silent: a server without a disk for snapshots waits for more replicas
-    /// until the first one has said nothing for `repl-diskless-sync-delay` seconds.
+    /// Before the snapshot, a replica must be silent: with diskless replication, the server waits for more replicas
+    /// until the first one has been idle for `repl-diskless-sync-delay` seconds.
     package mutating func acknowledge(_ offset: Int64) {
         switch stage {
         case .handshake, .transferHead, .detection: break
@@ -166,10 +165,10 @@ package struct SourceReader {
 
     // MARK: Handshake
 
-    /// Returns a line without its end.
+    /// Returns a line without its terminator.
     private mutating func line() throws(SourceError) -> String? {
         guard let end = input[start...].firstIndex(of: 10) else {
-            guard input.count - start < 64 << 10 else { throw .malformed("this is no Redis server") }
+            guard input.count - start < 64 << 10 else { throw .malformed("this is not a Redis server") }
             return nil
         }
         let text = input[start..<end]
@@ -197,12 +196,12 @@ package struct SourceReader {
         let words = line.split(separator: " ")
         switch words.first {
         case "+FULLRESYNC" where words.count == 3:
-            guard let offset = Int64(words[2]) else { throw .malformed("an offset that is no number") }
+            guard let offset = Int64(words[2]) else { throw .malformed("the replication offset is not a number") }
             position = ReplicationPosition(id: String(words[1]), offset: offset)
             stage = .transferHead
             return nil
         case "+CONTINUE":
-            // After a failover of the source, the history has another name from here on.
+            // After a failover of the source, the replication ID changes.
             if words.count > 1 { position?.id = String(words[1]) }
             stage = .commands
             return .resumed
@@ -220,7 +219,7 @@ package struct SourceReader {
         stage = .snapshotHead
     }
 
-    /// The command that unpacks a file with these first bytes, or nil if it is not packed.
+    /// The command that decompresses a file with these first bytes, or nil if it is not compressed.
     private static func unpacker(of bytes: [UInt8]) -> String? {
         let programs: [(command: String, magic: [UInt8])] = [
             ("gunzip", [0x1f, 0x8b]), ("unzstd", [0x28, 0xb5, 0x2f, 0xfd]), ("unxz", [0xfd, 0x37, 0x7a, 0x58]),

@@ -1,16 +1,16 @@
 import DequeModule
 import RESP
 
-/// One connection to a node: commands go out without waiting for answers, which come in the same order.
+/// A pipelined connection to a node. Replies arrive in the order of the commands.
 package struct TargetSession<Label: Sendable>: Sendable {
     package struct Reply {
         package let label: Label
         package let value: RESPValue
     }
 
-    /// What the node is to be sent.
+    /// The bytes to send to the node.
     package var output: [UInt8] = []
-    /// The bytes of all commands without an answer.
+    /// The size of the commands in flight, in bytes.
     package private(set) var unanswered = 0
     private var waiting: Deque<(label: Label, size: Int)> = []
     private var parser: RESPReplyParser
@@ -39,7 +39,7 @@ package struct TargetSession<Label: Sendable>: Sendable {
         var position = 0
         var replies: [Reply] = []
         while let value = try next(&position) {
-            guard let request = waiting.popFirst() else { throw .malformed("an answer that nobody has asked for") }
+            guard let request = waiting.popFirst() else { throw .malformed("an unexpected reply") }
             unanswered -= request.size
             replies.append(Reply(label: request.label, value: value))
         }
@@ -58,8 +58,8 @@ package struct TargetSession<Label: Sendable>: Sendable {
     }
 }
 
-/// A connection whose user waits for the answers of all commands. It works for many commands at once, because the
-/// program around it is not optimized.
+/// A connection whose caller waits for the replies to all of its commands. It handles many commands per call, because
+/// the calling module is compiled without optimization.
 package struct QuestionSession {
     private var session = TargetSession<Void>()
 
@@ -84,7 +84,7 @@ extension [RESPValue] {
     }
 }
 
-/// What was not taken, with the number of times and one example for each reason.
+/// What was not imported, with a count and one example for each reason.
 package struct Refusals: Equatable, Sendable {
     package struct Row: Equatable, Sendable {
         package let reason: String
@@ -109,9 +109,9 @@ package struct Refusals: Equatable, Sendable {
 
 /// Why an import cannot continue as it is.
 package enum TargetFailure: Error, Equatable {
-    /// It makes no sense to try again.
+    /// A retry will not help.
     case refused(String)
-    /// Nobody knows which commands have taken effect, so the import must begin anew.
+    /// It is unknown which commands took effect, so the import must start over.
     case interrupted(String)
 }
 
@@ -123,6 +123,6 @@ extension TargetFailure {
         return isTemporary(error) ? .interrupted(error) : nil
     }
 
-    /// True if a command was certainly not carried out, because no majority of the replicas was there.
+    /// True if the command was definitely not executed because there was no quorum.
     static func isTemporary(_ error: String) -> Bool { error.hasPrefix("LOADING") || error.hasPrefix("CLUSTERDOWN") }
 }

@@ -4,7 +4,7 @@ import Testing
 @testable import EventLoops
 
 @Suite struct BusyPollingTests {
-    @Test("a loop looks for input only after several short waits in a row")
+    @Test("a loop polls for input only after several short waits in a row")
     func afterShortWaits() {
         var polling = BusyPolling()
         for _ in 1..<BusyPolling.row {
@@ -22,7 +22,7 @@ import Testing
         #expect(!polling.isWorthwhile(at: .zero))
     }
 
-    @Test("a loop that loses its processor while it looks sleeps instead, for longer each time, until that ends")
+    @Test("a loop that is preempted while polling sleeps instead, and backs off until that stops")
     func besideComputation() {
         var (polling, now) = (BusyPolling(), Instant.zero)
         for _ in 0..<BusyPolling.row { polling.waited(.microseconds(1)) }

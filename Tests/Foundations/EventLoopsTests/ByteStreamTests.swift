@@ -68,7 +68,7 @@ private final class FrameEcho: ByteStreamHandler, @unchecked Sendable {
     }
 }
 
-/// Answers the first bytes with more than the connection takes, and gives it up.
+/// Replies to the first bytes with more than the socket can buffer, and then discards the connection.
 private final class Quitter: ByteStreamHandler {
     static let size = 64 << 20
     private let stream: ByteStream
@@ -87,7 +87,7 @@ private final class Quitter: ByteStreamHandler {
 }
 
 @Suite struct ByteStreamTests {
-    /// One system call for each socket, and one for all that are ready; the second where the kernel can.
+    /// One system call per socket, and one for all ready sockets if the kernel supports it.
     static let ways: [UringUse] = [.never, .always]
 
     private func frame(_ body: [UInt8]) -> [UInt8] {
@@ -162,7 +162,7 @@ private final class Quitter: ByteStreamHandler {
         try await shards.shutDown()
     }
 
-    @Test("unfinished input above its bound closes the stream", arguments: ways)
+    @Test("incomplete input above the limit closes the stream", arguments: ways)
     func tailBound(uring: UringUse) async throws {
         let shards = Shards(count: 1, uring: uring)
         let log = FrameEcho.Log()
@@ -200,7 +200,7 @@ private final class Quitter: ByteStreamHandler {
         try await shards.shutDown()
     }
 
-    /// Notes the most that it was offered at once, and takes its time.
+    /// Records the largest input that it was offered, and handles input slowly.
     private final class Weigher: ByteStreamHandler, @unchecked Sendable {
         let most = Lock(0)
         let taken = Lock(0)
@@ -237,7 +237,7 @@ private final class Quitter: ByteStreamHandler {
         }
     }
 
-    @Test("R2 a connection that is idle after a burst of 64 KiB holds less than 1 KiB")
+    @Test("a connection that is idle after a burst of 64 KiB holds less than 1 KiB")
     func idleMemory() async throws {
         _ = DescriptorLimit.raise()
         await #expect(processExitsWith: .success) {
@@ -377,7 +377,7 @@ private final class Quitter: ByteStreamHandler {
         func closed(_ reason: StreamCloseReason) {}
     }
 
-    @Test("a stream that is paused or closed by another's handler hears nothing more in that turn", arguments: ways)
+    @Test("a stream that is paused or closed by another stream's handler receives nothing more in that turn", arguments: ways)
     func turnOfMany(uring: UringUse) async throws {
         let shards = Shards(count: 1, uring: uring)
         let loop = shards[0].loop
@@ -406,7 +406,7 @@ private final class Quitter: ByteStreamHandler {
         try await shards.shutDown()
     }
 
-    @Test("what the kernel takes later goes out whole and in order, on each of many streams", arguments: ways)
+    @Test("queued output is sent whole and in order, on each of many streams", arguments: ways)
     func slowReaders(uring: UringUse) async throws {
         let shards = Shards(count: 1, uring: uring)
         let shard = shards[0]
@@ -457,7 +457,7 @@ private final class Quitter: ByteStreamHandler {
         }.get()
     }
 
-    /// Says something and ends the connection while the peer is still sending.
+    /// Writes a reply and closes the connection while the peer is still sending.
     private final class Refusing: ByteStreamHandler {
         let stream: ByteStream
         init(_ stream: ByteStream) { self.stream = stream }
@@ -470,7 +470,7 @@ private final class Quitter: ByteStreamHandler {
         func closed(_ reason: StreamCloseReason) {}
     }
 
-    @Test("a finished stream's last words reach a peer that is still sending", arguments: ways)
+    @Test("a finished stream's final output reaches a peer that is still sending", arguments: ways)
     func lastWords(uring: UringUse) async throws {
         let shards = Shards(count: 1, uring: uring)
         let listener = try await Listener.open(ListenerSettings(host: "127.0.0.1", port: 0), on: shards.all) {

@@ -71,7 +71,7 @@ import Testing
         #expect(inbox.refused == 0 && refused.value == 0)
     }
 
-    @Test("a full inbox refuses and counts; what it took is delivered")
+    @Test("a full inbox refuses and counts new messages, and delivers those it accepted")
     func bounded() throws {
         let shards = Shards(count: 1)
         defer { try? shards.shutDownBlocking() }
@@ -105,14 +105,14 @@ import Testing
         #expect(try shards[0].loop.submit { tally.batches }.wait() == 1)
     }
 
-    @Test("what comes before an inbox is open waits, and comes first")
+    @Test("messages posted before an inbox is open wait and are delivered first")
     func opening() throws {
         let shards = Shards(count: 1)
         defer { try? shards.shutDownBlocking() }
         let tally = Tally(producers: 1)
         let inbox = Inbox<Note>(shard: shards[0], capacity: 10_000)
         for number in 0..<100 { #expect(inbox.post(Note(producer: 0, number: UInt64(number)))) }
-        // The loop has been rung for them, and has left them where they are.
+        // The loop has been woken for them, and has left them where they are.
         #expect(try shards[0].loop.submit { inbox.depth }.wait() == 100)
         try shards[0].loop.submit { inbox.open { tally.take($0) } }.wait()
         #expect(inbox.post(Note(producer: 0, number: 100)))

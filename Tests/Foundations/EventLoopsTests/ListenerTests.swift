@@ -34,7 +34,7 @@ import Testing
         try await shards.shutDown()
     }
 
-    @Test("the kernel asks after silent peers as Redis has it, and a connection can have times of its own")
+    @Test("TCP keepalive has Redis's defaults and can be set per connection")
     func keepAlive() async throws {
         let shards = Shards(count: 1)
         let seen = Lock<[[Int32]]>([])
@@ -123,7 +123,7 @@ import Testing
         func closed(_ reason: StreamCloseReason) {}
     }
 
-    @Test("below TCP_NOTSENT_LOWAT the kernel takes for a peer that does not read little more than it can send")
+    @Test("TCP_NOTSENT_LOWAT limits what the kernel buffers for a peer that does not read")
     func notSent() async throws {
         let shards = Shards(count: 1)
         var taken: [Int] = []
@@ -161,7 +161,7 @@ import Testing
         return value
     }
 
-    @Test("a port that another listener shares out is an error", arguments: [true, false])
+    @Test("a port that another listener holds with SO_REUSEPORT is an error", arguments: [true, false])
     func portTaken(perShard: Bool) async throws {
         let shards = Shards(count: 2)
         var settings = ListenerSettings(host: "127.0.0.1", port: 0)
@@ -198,7 +198,8 @@ import Testing
     @Test("out of descriptors, accepting pauses and goes on later; open connections are unharmed")
     func outOfDescriptors() async {
         await #expect(processExitsWith: .success) {
-            // Out of descriptors a failed precondition could not say what failed: the exit code does.
+            // Without descriptors, a failed precondition could not print its message, so the exit code identifies the
+            // check.
             func require(_ holds: Bool, orExit code: Int32) { if !holds { exit(code) } }
             closeInheritedSockets()
             let shards = Shards(count: 1)
@@ -212,7 +213,7 @@ import Testing
             let port = listener.port
             let first = try RawSocket(port: port)
             require(eventually { log.value == 1 }, orExit: 16)
-            // Fill the table up to the limit, then leave room for eight clients and four of their server's sides.
+            // Fill the table up to the limit, then leave space for eight clients and four of their server's sides.
             var limit = rlimit(rlim_cur: 512, rlim_max: 512)
             require(setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0, orExit: 10)
             var filler: [Int32] = []

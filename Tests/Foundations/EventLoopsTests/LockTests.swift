@@ -20,7 +20,7 @@ import Testing
     }
 
     #if DEBUG
-        @Test("locks taken in crossed order stop the process at once, they never wait for each other")
+        @Test("taking locks out of order traps immediately instead of deadlocking")
         func crossedOrderIsTrapped() async {
             await #expect(processExitsWith: .failure) {
                 closeInheritedSockets()
@@ -40,7 +40,7 @@ import Testing
             }
         }
 
-        @Test("a lock may be taken again after it was left, also by an error")
+        @Test("a lock may be taken again after it was released, even by an error")
         func releasedRanksAreForgotten() throws {
             struct Refusal: Error {}
             let outer = RankedLock(.registry, 0)
@@ -53,7 +53,7 @@ import Testing
         }
     #endif
 
-    @Test("threads that contend for several locks in rank order all end, and none waits for good")
+    @Test("threads that contend for several locks in rank order all finish")
     func contendersAllEnd() {
         let first = Shared(.lifecycle), second = Shared(.storage), third = Shared(.metrics)
         let worst = Lock<[UInt64]>([])

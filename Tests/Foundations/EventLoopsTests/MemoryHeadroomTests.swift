@@ -18,17 +18,17 @@ import Testing
         #expect(isShort(free, resident: resident) == expected)
     }
 
-    @Test("memory that was short is enough again only when there is clearly more")
+    @Test("a memory shortage only ends when clearly more is free")
     func shortStill() {
         #expect(isShort(130, resident: 400, isStill: true) && !isShort(130, resident: 400))
     }
 
-    @Test("one partition with all keys needs room for them once more, which many small ones do not")
+    @Test("one partition with all keys needs space for them once more, which many small ones do not")
     func oneLargeKeyspace() {
         #expect(isShort(400, resident: 400, keyspace: 300) && !isShort(400, resident: 400, keyspace: 10))
     }
 
-    @Test("the less memory is left, the sooner somebody looks again")
+    @Test("the less memory is left, the sooner it is checked again")
     func timeout() {
         #expect(MemoryHeadroom(free: 200 << 20, resident: 0).timeout == .milliseconds(200))
         #expect(MemoryHeadroom(free: .max, resident: 0).timeout == .seconds(1))
@@ -36,7 +36,7 @@ import Testing
     }
 
     @Test(
-        "the memory that is left is that of the machine, the container or the service, whichever ends first",
+        "the memory that is left is that of the machine, the container or the service, whichever is least",
         arguments: [
             ("0::/", "", [("memory.max", "max"), ("memory.current", "5000000")], nil, 8_192_000_000),
             ("0::/", "", [("memory.max", "9000000"), ("memory.current", "5000000")], nil, 4_000_000),

@@ -19,7 +19,7 @@ import Testing
         let shard = shards[0]
         let ticks = Lock(0)
         let accepted = Lock(0)
-        // There is always a timer ahead: the loop never waits without an end.
+        // There is always a timer ahead: the loop never waits indefinitely.
         try await shard.loop.submit {
             shard.atEveryTick { _, _ in ticks.withLock { $0 += 1 } }
             shard.startTicking(every: .milliseconds(20))

@@ -39,7 +39,7 @@ import Testing
             }
         }.wait()
         #expect(eventually { (try? shard.loop.submit { notes.lines.count }.wait()) ?? 0 >= 5 })
-        // The first input posts the end of the tick behind the other two.
+        // The first input posts the end of the tick after the other two.
         #expect(
             try shard.loop.submit { notes.lines }.wait() == ["input 1", "input 2", "input 3", "step", "flush"]
         )
@@ -70,7 +70,7 @@ import Testing
         defer { try? shards.shutDownBlocking() }
         let loop = shards[0].loop
         for round in 1...3000 {
-            // After several short waits, the loop looks for input before it sleeps.
+            // After several short waits, the loop polls for input before it sleeps.
             try loop.submit {}.wait()
             if round % 10 == 0 {
                 try loop.scheduleTask(in: .microseconds(Int64(round % 97))) {}.futureResult.wait()

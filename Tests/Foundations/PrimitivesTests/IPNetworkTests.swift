@@ -2,7 +2,7 @@ import Primitives
 import Testing
 
 @Suite struct IPNetworkTests {
-    @Test("the spellings of an address are equal, and what is none is refused")
+    @Test("the spellings of an address are equal, and invalid addresses are refused")
     func addresses() throws {
         let spellings = [
             ["192.0.2.1", "::ffff:192.0.2.1", "::FFFF:c000:201", "0:0:0:0:0:ffff:192.0.2.1"],

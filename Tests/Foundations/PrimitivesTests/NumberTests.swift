@@ -20,7 +20,7 @@ import Testing
         #expect(double("1.") == 1 && double(".5") == 0.5)
     }
 
-    @Test("an integer has nothing around it: no blanks, no plus, no leading zeros, no negative zero")
+    @Test("an integer has nothing around it: no whitespace, no plus, no leading zeros, no negative zero")
     func integers() {
         for value in [0, 1, -1, 9, 10, 99, 12345, Int64.max, Int64.min, Int64.max - 1, Int64.min + 1] {
             #expect(integer(String(value)) == value)
@@ -39,7 +39,7 @@ import Testing
         }
     }
 
-    @Test("a double is what strtod takes, without blanks, NaN and what no double can hold")
+    @Test("doubles parse as in strtod, except for whitespace, NaN and values out of range")
     func doubles() {
         let good: [(String, Double)] = [
             ("1", 1), ("-1.5", -1.5), ("+2", 2), (".5", 0.5), ("5.", 5), ("1e3", 1000), ("1E-3", 0.001), ("0x10", 16),
@@ -80,7 +80,8 @@ import Testing
         var random = Xoshiro256(seed: 3)
         for round in 0..<100_000 {
             let bits = random.next()
-            // Any number, or one of those that have digits on both sides of the point, or one in the middle of two.
+            // Any number, or one of those that have digits on both sides of the point, or one halfway between two
+            // results.
             let value =
                 switch round % 3 {
                 case 0: Double(bitPattern: bits)
@@ -139,7 +140,7 @@ import Testing
         #expect(sum("+.5", "5.") == "5.5")
     }
 
-    @Test("what is no decimal number is refused")
+    @Test("invalid decimal numbers are refused")
     func refused() {
         for text in ["", " 1", "1 ", "abc", "nan", "1e", "e1", ".", "-", "1e5000", "1e-5000", "1.2.3", "1\0", "0x10"] {
             #expect(LongDecimal(Array(text.utf8)) == nil, "\(text)")

@@ -9,7 +9,7 @@ import Testing
             let expected = String(validating: bytes, as: UTF8.self) != nil
             #expect(bytes.withUnsafeBytes(UTF8Text.isValid) == expected, "\(bytes)")
         }
-        // Every two-byte string, and every three- and four-byte one around the borders.
+        // Every two-byte string, and every three- and four-byte one around the boundaries.
         for a in 0...255 { for b in 0...255 where a >= 0x7F || b >= 0x7F { check([UInt8(a), UInt8(b)]) } }
         let edges: [UInt8] = [0x00, 0x7F, 0x80, 0x8F, 0x90, 0x9F, 0xA0, 0xBF, 0xC0, 0xC1, 0xC2, 0xED, 0xFF]
         for lead in UInt8(0xE0)...0xFF {
@@ -26,7 +26,7 @@ import Testing
         }
     }
 
-    @Test("base64 is RFC 4648's, with one text for each value")
+    @Test("base64 is RFC 4648's, with one encoding for each value")
     func base64() {
         for count in 0..<40 {
             let bytes = (0..<count).map { UInt8(truncatingIfNeeded: $0 * 83 + 200) }

@@ -4,7 +4,7 @@ import SystemOpenSSL
 import Testing
 
 @Suite(.enabled(if: Certificates.canBeMade, "needs openssl")) struct CertificateFileTests {
-    /// What a server is told that starts with these files.
+    /// The error that a server gets when it starts with these files.
     private func refusal(_ certificate: String, _ key: String) -> OpenSSLError? {
         do throws(OpenSSLError) {
             _ = try TLSContext(serving: [(certificate, key)])
@@ -39,11 +39,11 @@ import Testing
         try write("order.crt", try String(contentsOfFile: files.path("ca.crt"), encoding: .utf8) + text)
         for (name, sentence) in [
             ("crt.der", "it is DER"), ("both.p12", "it is PKCS #12"), ("server.key", "it has a key and no certificate"),
-            ("request.crt", "it has the request for a certificate"), ("utf16.crt", "it is saved as UTF-16"),
+            ("request.crt", "it is a certificate signing request"), ("utf16.crt", "it is saved as UTF-16"),
             ("escaped.crt", #"it has \n as text"#),
-            ("indented.crt", "its lines begin with blanks"), ("empty.crt", "it is empty"),
+            ("indented.crt", "its lines are indented"), ("empty.crt", "it is empty"),
             ("none.crt", "No such file or directory"), ("", "Is a directory"),
-            ("order.crt", "the certificate of the key \(key) must be the first one, and is number 2"),
+            ("order.crt", "the certificate of the key \(key) must be the first one, but is number 2"),
         ] {
             let error = refusal(files.path(name), key)
             #expect(
@@ -63,7 +63,7 @@ import Testing
         #expect(throws: OpenSSLError.self) { try TLSContext(authorities: files.path("crt.der")) }
     }
 
-    @Test("between nodes, the authority's end counts too, and renewed authorities take the place of old ones")
+    @Test("between nodes, the CA's expiry counts too, and a renewed CA replaces the old one")
     func expiry() throws {
         let files = try Certificates()
         func left(_ authorities: String) throws -> Int64 {
@@ -86,7 +86,7 @@ import Testing
         #expect(try [1199, 1200].contains(left("both.crt")))
     }
 
-    @Test("a certificate is due in its last quarter, and one that lasts for years in its last month")
+    @Test("a certificate is due for renewal in its last quarter, and one that lasts for years in its last month")
     func near() {
         let day: Int64 = 86_400
         for (left, lifetime, isNear) in [

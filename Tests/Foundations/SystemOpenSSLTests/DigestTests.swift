@@ -8,7 +8,7 @@ private func hex(_ bytes: [UInt8]) -> String {
 private func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 
 @Suite struct DigestTests {
-    @Test("SHA-1 and SHA-256 give the published digests, of nothing too")
+    @Test("SHA-1 and SHA-256 give the published digests, including for empty input")
     func digests() throws {
         #expect(hex(try Digest.sha1(bytes("abc"))) == "a9993e364706816aba3e25717850c26c9cd0d89d")
         #expect(hex(try Digest.sha1([])) == "da39a3ee5e6b4b0d3255bfef95601890afd80709")

@@ -82,7 +82,7 @@ private func open(_ sealed: [UInt8], key: [UInt8], _ data: [UInt8] = []) throws 
         }
     }
 
-    @Test("a flipped bit anywhere, a cut, another key and other associated data are told from what was sealed")
+    @Test("a flipped bit, truncation, a wrong key and wrong associated data are all detected")
     func tampering() throws {
         let key = [UInt8](repeating: 7, count: 32)
         let data = Array("label".utf8)
@@ -123,7 +123,7 @@ private func open(_ sealed: [UInt8], key: [UInt8], _ data: [UInt8] = []) throws 
         #expect("\(AES256GCMError.truncated(3))" == "3 bytes; nonce and tag alone take 28")
     }
 
-    @Test("two seals of the same text differ: the nonce is drawn anew")
+    @Test("sealing the same plaintext twice uses different nonces")
     func nonces() throws {
         let key = [UInt8](repeating: 1, count: 32)
         var seen: Set<[UInt8]> = []

@@ -93,7 +93,7 @@ private func member(_ key: String, _ value: TOMLNode) -> TOMLMember { TOMLMember
     }
 
     @Test(
-        "a mistake is refused where it is, with advice",
+        "a syntax error is reported with its position and a suggested fix",
         arguments: [
             ("[[[node]", 1, 3, "too many brackets"),
             ("[.log]", 1, 2, "a name is missing here"),
@@ -109,30 +109,30 @@ private func member(_ key: String, _ value: TOMLNode) -> TOMLMember { TOMLMember
             ("name: 'x'", 1, 5, "write = instead of :"),
             ("größe = 1", 1, 3, "others need double quotes around them"),
             ("é = 1", 1, 1, "others need double quotes around them"),
-            ("# ÄÖÜ\nname = geheim", 2, 8, "texts need double quotes"),
+            ("# ÄÖÜ\nname = geheim", 2, 8, "strings need double quotes"),
             ("time = 5s", 1, 8, "numbers with a unit"),
-            ("on = True", 1, 6, "small letters"),
+            ("on = True", 1, 6, "lower case"),
             ("on = yes", 1, 6, "write true or false"),
             ("name = “x”", 1, 8, "typographic quotes"),
-            ("name = \"é, x", 1, 8, "this text has no \" at its end"),
-            ("name = 'x\ny = 1", 1, 8, "this text has no ' at its end"),
-            ("name = '''x\ny = 1", 1, 8, "this text has no ''' at its end"),
+            ("name = \"é, x", 1, 8, "this string has no closing \""),
+            ("name = 'x\ny = 1", 1, 8, "this string has no closing '"),
+            ("name = '''x\ny = 1", 1, 8, "this string has no closing '''"),
             (#"path = "C:\data""#, 1, 11, #"write a backslash as \\"#),
             (#"x = "\u12""#, 1, 6, #"\u needs 4 hexadecimal digits"#),
             (#"x = "\ud800""#, 1, 6, "Unicode has no such character"),
-            ("port = 08000", 1, 8, "no zeros in front"),
+            ("port = 08000", 1, 8, "no leading zeros"),
             ("port = 9223372036854775808", 1, 8, "too large"),
             ("port = 10,000", 1, 10, "large numbers are written 10_000"),
             ("port = 1 ; x", 1, 10, "comments begin with #"),
             ("port = 1 // x", 1, 10, "comments begin with #"),
             ("port = 1 name = 2", 1, 10, "the line must end here"),
             ("list = [1, 2\n[log]", 2, 1, "because of the [ in line 1"),
-            ("list = [1,\n", 1, 8, "this list has no ] at its end"),
+            ("list = [1,\n", 1, 8, "this list has no closing ]"),
             ("list = [1,, 2]", 1, 11, "a value is missing here"),
             ("r = { a = 1,\n b = 2 }", 1, 5, "must be on one line"),
             ("r = { a = 1, }", 1, 14, "no comma before a }"),
             ("r = { a = 1 b = 2 }", 1, 13, "a comma or a } here"),
-            ("a = 1\n\na = 2", 3, 1, "this name is set already: remove one of the two (see line 1)"),
+            ("a = 1\n\na = 2", 3, 1, "this name is already set: remove one of the two (see line 1)"),
             ("x = 'a\u{0}b'", 1, 7, "invisible character here, number 0"),
             ("# a\u{1b}b", 1, 4, "invisible character here, number 27"),
             ("a = 1\rb = 2", 1, 6, "invisible character here, number 13"),
@@ -144,7 +144,7 @@ private func member(_ key: String, _ value: TOMLNode) -> TOMLMember { TOMLMember
         #expect(!error.reason.contains("geheim"), "what may be a secret is not repeated")
     }
 
-    @Test("nobody adds to a table that is complete")
+    @Test("a complete table cannot be extended")
     func closedTables() throws {
         for text in [
             "[a]\n[a]", "[a]\n[[a]]", "[[a]]\n[a]", "a = 1\n[a]", "a = 1\n[a.b]", "a = 1\na.b = 2", "a = {}\na.b = 2",
@@ -157,7 +157,7 @@ private func member(_ key: String, _ value: TOMLNode) -> TOMLMember { TOMLMember
     }
 
     @Test(
-        "what no number, date or key is, is refused",
+        "malformed numbers, dates and strings are refused",
         arguments: [
             "1_", "_1", "1__0", "0x", "0xg", "+0x1", "1.", ".5", "1.e5", "1e", "1e5.5", "00", "-01", "1-2", "infinity",
             "2023-02-29", "2024-13-01", "2024-00-10", "2024-01-00", "24:00:00", "07:60:00", "07:32", "07:32:00.",

@@ -31,7 +31,7 @@ import Testing
         [products.variety.colour]
         """
 
-    @Test("no edit of a file ends the process, and what is accepted means the same when it is written again")
+    @Test("no edit of a file crashes the parser, and what is accepted means the same when it is written again")
     func edits() throws {
         let sample = try String(contentsOf: RobustnessTests.sample, encoding: .utf8)
         let settings = sample.split(separator: "\n").filter { !$0.hasPrefix("#") }.joined(separator: "\n")
@@ -46,7 +46,7 @@ import Testing
                 let again = document(try TOMLNode.parse(written))
                 #expect(again == written, "\(text)")
             } catch {
-                // Characters are not counted as Swift does it, for which a line end of Windows is a single one.
+                // Uses Unicode scalars, because Swift treats CRLF as a single character.
                 let lines = text.unicodeScalars.split(separator: "\n", omittingEmptySubsequences: false)
                 try #require(lines.indices.contains(error.line - 1), "\(error) in \(text)")
                 #expect((1...lines[error.line - 1].count + 1).contains(error.column), "\(error) in \(text)")
@@ -71,7 +71,7 @@ import Testing
         func many(_ text: String, _ count: Int) -> String { String(repeating: text, count: count) }
         let most = TOMLBounds.bytes - 10
         #expect(refusal("#" + many("x", TOMLBounds.bytes)) == "larger than 1048576 bytes")
-        let deep = "more than 32 tables and lists inside of each other"
+        let deep = "more than 32 levels of nested tables and lists"
         #expect(refusal("a = " + many("[", most)) == deep)
         #expect(refusal(many("a = {", most / 5)) != nil)
         #expect(refusal("a = " + many("{a = ", 100)) == deep)

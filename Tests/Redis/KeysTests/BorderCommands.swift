@@ -1,7 +1,7 @@
 import Primitives
 
-/// Random commands that make values grow and shrink over the borders between their small and large forms. Each type has
-/// its own keys, because a value that meets commands of other types never gets large.
+/// Random commands that make values grow and shrink across the thresholds between their small and large forms. Each
+/// type has its own keys, because a value that meets commands of other types never gets large.
 struct BorderCommands {
     private var random: Xoshiro256
     private var step = 0

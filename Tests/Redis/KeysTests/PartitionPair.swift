@@ -4,7 +4,7 @@ import Testing
 
 @testable import Keys
 
-/// The state machine of a key partition, twice: an owner, whose reads are beside the log, and a replica.
+/// The state machine of a key partition, twice: an owner, whose reads bypass the log, and a replica.
 struct PartitionPair {
     static let relay = RelayID(rawValue: 9)
 
@@ -24,7 +24,7 @@ struct PartitionPair {
         if level > 1 { log { $0.level(level) } }
     }
 
-    /// An entry, applied by both; what the owner has to tell of it.
+    /// Applies an entry to both, and returns the owner's effects.
     @discardableResult
     mutating func log(_ add: (inout KeyEntryWriter) -> Void) -> [KeyPartition.Effect] {
         index += 1
@@ -48,7 +48,7 @@ struct PartitionPair {
         return effects
     }
 
-    /// A unit of one command, or of a transaction.
+    /// A batch of one command, or of a transaction.
     mutating func write(_ items: KeyBatch.Item..., ticket: UInt64 = 0) -> String {
         var batch = KeyBatch(kind: .commands)
         batch.items = items
@@ -77,7 +77,7 @@ struct PartitionPair {
         write(.command(database: 0, arguments: KeyspaceSession.split(line)), ticket: ticket)
     }
 
-    /// At the owner, beside the log.
+    /// Reads at the owner, bypassing the log.
     mutating func read(_ line: String) -> String {
         var batch = KeyBatch(kind: .commands)
         batch.items = [.command(database: 0, arguments: KeyspaceSession.split(line))]
@@ -88,7 +88,7 @@ struct PartitionPair {
         return KeyspaceSession.show(bytes)
     }
 
-    /// Room for so many bytes more than there are.
+    /// Sets the memory limit to the current usage plus `bytes`.
     mutating func limit(_ bytes: Int, _ policy: String) {
         let bound = owner.keyspace.memoryEstimate + bytes
         #expect(self(".configure maxmemory \(bound) maxmemory-policy \(policy)") == "OK")

@@ -1,7 +1,7 @@
 import Keys
 import Primitives
 
-/// Commands of all types with random arguments, mostly valid ones, on few keys: so that they meet.
+/// Commands of all types with random arguments, mostly valid ones, on few keys, so that they interact.
 struct RandomCommands {
     var random: Xoshiro256
 
@@ -9,7 +9,7 @@ struct RandomCommands {
 
     /// `$k` a key, `$v` a value, `$n` a small integer, `$i` any integer, `$f` a field, member or element, `$d` a
     /// decimal, `$t` a time to live in milliseconds, `$x` a stream's ID, `$g` a group, `$c` a consumer, `$b` a bit's
-    /// place.
+    /// position.
     private static let templates: [String: String] = [
         "string": """
         SET $k $v|SET $k $v PX $t|SET $k $v KEEPTTL GET|SET $k $i|GET $k|GETEX $k PX $t|GETDEL $k|GETSET $k $v

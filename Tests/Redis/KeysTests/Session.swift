@@ -16,7 +16,7 @@ struct KeyspaceSession {
     /// 2 or 3.
     var version: UInt8 = 2
     var database = 0
-    /// The client that the next command comes from; nil: nobody who could wait.
+    /// The client that the next command comes from; nil: the command cannot block.
     var client: UInt64?
 
     /// Time stands at a round number until a test moves it.
@@ -27,7 +27,7 @@ struct KeyspaceSession {
         self.version = version
     }
 
-    /// Runs a line and serves those who wait, as the node does.
+    /// Runs a line and serves blocked clients, as the node does.
     mutating func callAsFunction(_ line: String) -> String { self(words: KeyspaceSession.split(line)) }
 
     mutating func callAsFunction(words: [[UInt8]]) -> String { KeyspaceSession.show(raw(words)) }
@@ -68,7 +68,8 @@ struct KeyspaceSession {
     static let commands = Command.onKeys.flatMap { [$0] + $0.subcommands }
     private static let names = Dictionary(uniqueKeysWithValues: commands.map { ($0.name, $0) })
 
-    /// What these words call: of a container the subcommand, or itself when it has none of that name.
+    /// The command that these words call. For a container, that is the subcommand, or the container if there is none of
+    /// that name.
     static func command(_ words: [[UInt8]]) -> Command? {
         guard let name = words.first, let command = names[String(decoding: name, as: UTF8.self).lowercased()] else {
             return nil

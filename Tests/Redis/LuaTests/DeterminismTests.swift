@@ -59,7 +59,7 @@ import Testing
         for seed in 0..<count {
             let program = RandomProgram.text(seed: seed)
             let reply = try server.command(["EVAL", KnownAnswers.frame, "0", program])
-            // Redis shows the sign of "not a number", which depends on the processor.
+            // Redis shows the sign of NaN, which depends on the processor.
             let theirs = reply.split(separator: "\r\n").dropFirst().joined(separator: "\r\n")
                 .replacingOccurrences(of: "-nan", with: "nan")
             let ours = answer(interpreter, program).replacingOccurrences(of: "-nan", with: "nan")

@@ -5,9 +5,9 @@ import RedisProcess
 import Testing
 
 /// Scripts with what Redis 7.0 answers, in the files of `Answers`. Scripts are separated by blank lines, and the answer
-/// is behind `--> `.
+/// is after `--> `.
 ///
-/// `VENCEJO_UPDATE_ANSWERS=1` lets an installed redis-server write the answers anew.
+/// `VENCEJO_UPDATE_ANSWERS=1` lets an installed redis-server regenerate the answers.
 struct KnownAnswers {
     struct Record {
         var script: String

@@ -20,7 +20,7 @@ import Testing
     private static let small = LuaLimits(instructions: 3_000_000, bytes: 4 << 20, depth: 1000)
 
     @Test(
-        "a script that does not end is ended, and cannot catch that",
+        "an endless script is aborted, and cannot catch that",
         arguments: [
             "while true do end",
             "repeat until false",
@@ -52,7 +52,7 @@ import Testing
     }
 
     @Test(
-        "a script that wants too much memory is ended, and cannot catch that",
+        "a script that uses too much memory is aborted, and cannot catch that",
         arguments: [
             "return ('x'):rep(1e9)",
             "return ('x'):rep(1e300)",
@@ -81,7 +81,7 @@ import Testing
         #expect(try run(script, limits).number == 600_000)
     }
 
-    @Test("calls within each other have a limit, and a tail call is none")
+    @Test("call depth is limited, and tail calls do not count")
     func depth() throws {
         let limits = LuaLimits(depth: 500)
         #expect(try cause("local function f() return 1 + f() end return f()", limits) == .depth)
@@ -92,7 +92,7 @@ import Testing
         #expect(try run(tail, limits).string?.text == "end")
     }
 
-    @Test("an interpreter goes on after a limit was exceeded")
+    @Test("an interpreter is still usable after a limit was exceeded")
     func after() throws {
         for _ in 0..<20 {
             #expect(try cause("local t = {} while true do t = {t} end", LimitTests.small) != nil)
@@ -101,7 +101,7 @@ import Testing
         }
     }
 
-    /// What calls Swift functions within each other.
+    /// Scripts that nest Swift calls.
     private static let nested = [
         "local function f() return pcall(f) end return f()",
         "local function f() return (pcall(f)) end return f()",
@@ -152,7 +152,7 @@ import Testing
         SmallThread.run { _ in
             let interpreter = LuaInterpreter(LuaEnvironment())
             for text in LimitTests.nested {
-                // Whether it fails is of no interest here: it comes back.
+                // Failing is fine here, as long as it returns.
                 guard let script = try? LuaScript(Array(text.utf8)) else { continue }
                 _ = try? interpreter.run(script, limits: LuaLimits(instructions: 20_000_000))
             }

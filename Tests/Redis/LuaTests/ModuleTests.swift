@@ -61,7 +61,7 @@ import Testing
         let count = ProcessInfo.processInfo.environment["VENCEJO_LUA_PROGRAMS"].flatMap { UInt64($0) } ?? 400
         for seed in 0..<count {
             let script = RandomCalls.text(seed: seed)
-            // Redis shows the sign of "not a number", which depends on the processor.
+            // Redis shows the sign of NaN, which depends on the processor.
             let theirs = try ModuleTests.answer(script, of: server).replacingOccurrences(of: "-nan", with: "nan")
             let ours = answer(script).replacingOccurrences(of: "-nan", with: "nan")
             #expect(ours == theirs, "\(seed)\n\(script)")
@@ -76,7 +76,7 @@ import Testing
         #expect(answer(use) == defaults)
         #expect(answer(change + use) == #"true 1 "0.333" true 2 10"#)
         #expect(answer(use) == defaults)
-        // They outlast a collection, and are not taken for what a host keeps.
+        // They survive a collection, and are not mistaken for what a host keeps.
         let garbage = "for i = 1, 100000 do local t = {i} end "
         #expect(answer(change + garbage + use) == #"true 1 "0.333" true 2 10"#)
     }

@@ -2,7 +2,7 @@ import Primitives
 
 /// Writes scripts that call the libraries of Redis with random values, right and wrong ones.
 ///
-/// Their tables have at most one key that is no index, because the order of several differs from that in Redis.
+/// Their tables have at most one key that is not an index, because the order of several differs from that in Redis.
 struct RandomCalls {
     private var random: Xoshiro256
 

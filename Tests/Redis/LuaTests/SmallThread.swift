@@ -1,7 +1,7 @@
 import Glibc
 import Testing
 
-/// A thread with 512 KiB of stack, which is the least that scripts must get along with.
+/// A thread with 512 KiB of stack, which is the least that scripts must work with.
 enum SmallThread {
     /// Returns when `body` has ended.
     static func run(_ body: @convention(c) (UnsafeMutableRawPointer?) -> UnsafeMutableRawPointer?) {

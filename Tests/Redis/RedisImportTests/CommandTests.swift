@@ -16,7 +16,7 @@ import Testing
         }
     }
 
-    @Test("options of an XADD that nodes do not know are left out, and no entry is")
+    @Test("unknown XADD options are dropped, but no entry is")
     func additions() {
         var translator = CommandTranslator(holdsExpiries: false, limit: 100)
         for (given, expected) in [
@@ -83,7 +83,7 @@ import Testing
         #expect(translated(&translator, "RPUSH k \(text)").hasPrefix("refused RPUSH with an argument"))
     }
 
-    // MARK: Carrying them out
+    // MARK: Applying commands
 
     private static func position(_ offset: Int64) -> ReplicationPosition {
         ReplicationPosition(id: "h", offset: offset)
@@ -114,7 +114,7 @@ import Testing
         "MULTI SELECT 2 INCR k INCR k SELECT 0 SET vencejo:import h 20 2 exact old:6379 EXEC"
     private static let queued = "+OK\r\n" + String(repeating: "+QUEUED\r\n", count: 5)
 
-    @Test("commands travel in a transaction that also says how far they go, and the next one waits")
+    @Test("commands are sent in one transaction at a time, which also records the progress")
     func transactions() throws {
         var writer = writer()
         take(&writer, "INCR k", 10)
@@ -143,7 +143,7 @@ import Testing
         #expect(sent(&writer) == "MULTI SELECT 2 INCR k SELECT 5 INCR l SELECT 0 SET \(mark) EXEC")
     }
 
-    @Test("an error about a key that has just expired is none, because the source deletes it, too")
+    @Test("an error about a key that has just expired is ignored, because the source deletes it, too")
     func expiredKeys() throws {
         var writer = writer()
         take(&writer, "RENAME k l", 10)
@@ -171,7 +171,7 @@ import Testing
         }
     }
 
-    @Test("what a transaction does not allow is carried out one by one")
+    @Test("commands that a transaction does not allow are run one by one")
     func oneByOne() throws {
         var writer = writer()
         take(&writer, "PFADD k x", 10)
@@ -184,7 +184,7 @@ import Testing
         #expect(writer.isIdle && writer.unknown == ["PFADD"] && writer.applied?.offset == 20)
     }
 
-    @Test("commands of a transaction wait for its end, and nothing of one without an end takes effect")
+    @Test("a transaction's commands wait for EXEC, and an incomplete transaction has no effect")
     func openTransaction() {
         var writer = writer()
         take(&writer, "INCR k", 10, isOpen: true)
@@ -195,7 +195,7 @@ import Testing
         #expect(sent(&writer) == CommandTests.batch)
     }
 
-    @Test("a node without a majority is asked again, and full memory ends the import")
+    @Test("a missing quorum is retried, and running out of memory stops the import")
     func failures() throws {
         var writer = writer()
         take(&writer, "INCR k", 10)
@@ -208,7 +208,7 @@ import Testing
         #expect(throws: TargetFailure.self) { try answer(&writer, CommandTests.queued + "*2\r\n+OK\r\n-OOM full\r\n") }
     }
 
-    @Test("the key of the import can be read back")
+    @Test("the progress key can be read back")
     func mark() {
         var mark = ImportProgress(source: "a path with blanks.rdb")
         #expect(ImportProgress(mark.text) == mark)

@@ -28,7 +28,7 @@ import Testing
             self(text.split(separator: " ").map { Array($0.utf8) })
         }
 
-        /// Carries out what an import has written for a connection.
+        /// Executes what an import has written for a connection.
         mutating func take(_ output: [UInt8]) throws {
             var parser = RESPRequestParser()
             var rest = output[...]
@@ -66,7 +66,7 @@ import Testing
         }
     }
 
-    @Test("at the end, keys and fields get their real expiries, even if some change their names meanwhile")
+    @Test("at the end, keys and fields get their real expiries, even if some are renamed meanwhile")
     func release() {
         var target = Target()
         let time = FieldExpiryTests.now + 9000
@@ -151,7 +151,7 @@ import Testing
         }
     }
 
-    @Test("a time that is held back is one that fields may have, and no real time is taken for one")
+    @Test("held-back times are valid for fields, and no real time is mistaken for one")
     func heldTimes() {
         for time in [1, FieldExpiryTests.now, 1 << 44 - 1] as [Int64] {
             let held = HeldExpiry.fields.hold(time)

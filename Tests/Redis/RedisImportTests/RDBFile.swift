@@ -21,7 +21,7 @@ struct RDBFile {
         (0..<size).map { UInt8(truncatingIfNeeded: number >> UInt64(8 * $0)) }
     }
 
-    /// A listpack of short texts.
+    /// A listpack of short strings.
     static func listpack(_ texts: [String]) -> [UInt8] {
         let elements = texts.flatMap { text -> [UInt8] in
             if let number = UInt8(text), number < 128 { return [number, 1] }

@@ -71,13 +71,13 @@ import Testing
         for size in [1, 2, 7, 64] { #expect(try events(file.finished, size: size) == whole) }
     }
 
-    @Test("large strings are appended, packed or not")
+    @Test("large strings are appended, compressed or not")
     func largeStrings() throws {
         let text = String(repeating: "0123456789", count: 100)
         let plain = try commands(0, RDBFile.string(text))
         #expect(plain.allSatisfy { $0[0] == "APPEND" } && plain.count > 2 && plain.map { $0[2] }.joined() == text)
 
-        // "ab", and then 500 times six characters that repeat what is two places before.
+        // "ab", and then 500 times six characters that repeat what is two positions before.
         var packed: [UInt8] = [1, 97, 98]
         for _ in 0..<500 { packed += [4 << 5, 1] }
         let content = RDBFile.join([0xc3], RDBFile.length(packed.count), RDBFile.length(3002), packed)
@@ -109,7 +109,7 @@ import Testing
         #expect(try commands(18, nodes).flatMap { $0.dropFirst(2) } == words)
     }
 
-    @Test("a large stream comes with its entries, its IDs, its groups, and who has what")
+    @Test("a large stream comes with its entries, its IDs, its groups, and its pending entries")
     func largeStream() throws {
         func node(_ ms: UInt64) -> [UInt8] {
             let id = RDBFile.little(ms.byteSwapped) + RDBFile.little(0)
@@ -203,7 +203,7 @@ import Testing
         #expect(restored(sealed(26, stream + [5, 6, 0, 1, 0], version: 13)) == RedisDump.payload(21, stream[...]))
     }
 
-    @Test("what cannot be taken is named, and the keys behind it are read")
+    @Test("what cannot be imported is reported, and the keys after it are read")
     func refusals() throws {
         var file = RDBFile()
         file.raw(RDBFile.join([0xf5], RDBFile.string("#!lua name=lib")))

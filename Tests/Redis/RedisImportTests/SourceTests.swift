@@ -57,7 +57,7 @@ import Testing
         }
     }
 
-    @Test("a server is asked to go on behind the last command, and may have a new history")
+    @Test("replication resumes after the last command, possibly with a new replication ID")
     func resumption() throws {
         let position = ReplicationPosition(id: "abc", offset: 114)
         var reader = SourceReader(limit: 1000, user: "", password: "", from: position)
@@ -86,7 +86,7 @@ import Testing
         #expect(!reader.isAtBoundary)
     }
 
-    @Test("nothing begins anew for a snapshot of an unknown version, or for a file that no Redis has written")
+    @Test("no full sync starts for a snapshot of an unknown version, or for a file that no Redis has written")
     func foreignFiles() {
         var reader = SourceReader(limit: 1000, user: "", password: "", from: nil)
         let answers = "+PONG\r\n+OK\r\n+FULLRESYNC abc 100\r\n$99\r\nREDIS0099"

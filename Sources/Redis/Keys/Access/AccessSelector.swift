@@ -16,7 +16,7 @@ package struct AccessSelector: Equatable, Sendable {
 
     // Commands, by their numbers in the catalog.
     private var allowed: [UInt64]
-    /// Commands that are only allowed with one of these words behind them, such as `select|0`.
+    /// Commands that are only allowed with one of these first arguments, such as `select|0`.
     private var firstArguments: [Int: [[UInt8]]] = [:]
     /// True after `+@all`. Commands that a later release adds are then allowed, too.
     private var beginsWithAll = false
@@ -89,7 +89,7 @@ package struct AccessSelector: Equatable, Sendable {
         return text
     }
 
-    /// Names and patterns are separated by spaces in the text of a user.
+    /// Names and patterns are separated by spaces in a user's ACL rules.
     package static func hasSpaces(_ text: [UInt8]) -> Bool { text.contains { $0 == 0 || $0 == 32 || 9...13 ~= $0 } }
 
     // MARK: Rules about commands
@@ -168,7 +168,7 @@ package struct AccessSelector: Equatable, Sendable {
         return Array(parts.filter { !$0.isEmpty }.joined(separator: [32]))
     }
 
-    /// The same for the calls of scripts. It names each command, because the replicas may run programs that know other
+    /// The same for the calls of scripts. It names each command, because the replicas may run versions with different
     /// commands in a category.
     package func textForScripts(_ catalog: CommandCatalog) -> [UInt8] {
         // A rule for a command with subcommands would stand for all of them.
@@ -254,7 +254,7 @@ enum ChannelArguments {
     }
 }
 
-/// Why a rule is refused. The texts are Redis's.
+/// Why a rule is refused. The messages are Redis's.
 package enum AccessRuleError: Error {
     case syntax
     case unknownCommand

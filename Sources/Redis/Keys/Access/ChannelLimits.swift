@@ -1,8 +1,8 @@
 import Primitives
 import RESP
 
-/// The largest payloads that a script may publish, in bytes. The files of two nodes may have different limits, and all
-/// replicas must answer a script alike. So those of the client's node come with the command.
+/// The largest payloads that a script may publish, in bytes. Nodes may be configured with different limits, but a
+/// script must have the same result on all replicas, so the limits of the client's node travel with the command.
 package struct ChannelLimits: Sendable {
     package struct Row: Sendable {
         var name: [UInt8]
@@ -22,7 +22,7 @@ package struct ChannelLimits: Sendable {
 
     private var rows: [Row]
 
-    /// The first row that fits a channel counts. Without one, there is no limit.
+    /// The first row that matches a channel applies. Without one, there is no limit.
     package init(_ rows: [Row]) { self.rows = rows }
 
     /// The arguments that go before a call, so that its script keeps to these limits.
@@ -59,8 +59,8 @@ package struct ChannelLimits: Sendable {
 }
 
 extension Keyspace {
-    /// Runs the command behind the limits. They apply to what scripts publish until the end of the unit, so that a
-    /// pipeline of scripts carries them once.
+    /// Runs the command that follows the limits. They apply to what scripts publish until the end of the batch, so that
+    /// a pipeline of scripts carries them once.
     mutating func runSized(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         guard call.count > 2 else { throw .syntax }
         scriptEngine().channelLimits = call[1]

@@ -9,7 +9,7 @@ package typealias Handler =
 /// Everything about a command. The same record drives dispatch, `COMMAND`, ACL categories and the cluster's checks of
 /// keys.
 ///
-/// The facts, their wording and their order are those of `COMMAND` and `COMMAND DOCS` in redis-server 7.0.15
+/// The metadata, its wording and its order are those of `COMMAND` and `COMMAND DOCS` in redis-server 7.0.15
 /// (https://redis.io/docs/latest/commands/command/).
 package struct Command: Sendable {
     /// In lower case. The name of a subcommand is `container|subcommand`.
@@ -123,7 +123,7 @@ package struct Command: Sendable {
     }
 }
 
-// MARK: Words
+// MARK: Flags and categories
 
 extension Command {
     package enum Group: String, Sendable {
@@ -273,8 +273,8 @@ extension Command {
             ? max(level, RedisDump.level(of: arguments[payload])) : level
     }
 
-    /// Returns why the command must wait until all nodes run a program that knows it, or nil if they do. A replica that
-    /// cannot execute what the others execute would differ from them for ever.
+    /// Returns why the command must wait until all nodes run a version that knows it, or nil if they do. A replica that
+    /// cannot execute what the others execute would diverge permanently.
     package func refusal(_ arguments: [[UInt8]], clusterLevel: UInt16) -> String? {
         let needed = self.level(of: arguments)
         guard needed > clusterLevel else { return nil }

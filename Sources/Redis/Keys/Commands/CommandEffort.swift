@@ -23,7 +23,7 @@ enum CommandEffort {
     /// It compares each byte of a string with each of another.
     case product
     case script
-    /// Another command follows, after one argument that counts further ones, after one argument, or at once.
+    /// A wrapper. The inner command follows a counted list of arguments, a single argument, or the name, respectively.
     case counted, sized, told
     /// Its arguments came in parts, because they are so long.
     case always
@@ -43,7 +43,7 @@ enum CommandEffort {
         names.utf8.split(separator: 32).map { (Array($0), effort) }
     }
 
-    /// Rows by `bucket`. Most commands meet an empty one, so a GET pays a few instructions.
+    /// Rows by `bucket`. Most commands hit an empty one, so a GET pays a few instructions.
     private static let buckets = rows.reduce(
         into: [[(name: [UInt8], effort: CommandEffort)]](repeating: [], count: 512)
     ) {
@@ -68,7 +68,7 @@ enum CommandEffort {
 }
 
 extension KeyBatch {
-    /// True if a command of the encoded unit is a script or a function, or may wrap one.
+    /// True if a command of the encoded batch is a script or a function, or may wrap one.
     package static func mayRunScript(_ batch: UnsafeRawBufferPointer) -> Bool {
         RawCall.any(in: batch) { call in
             switch call.nextInPlace().flatMap(CommandEffort.init) {
@@ -82,8 +82,8 @@ extension KeyBatch {
     package static func mayBeSlow(command name: UnsafeRawBufferPointer) -> Bool { CommandEffort(of: name) != nil }
 }
 
-/// Says beforehand whether commands are slow, so that they can be kept off the event loop. It is an estimate of this
-/// replica, on which no result depends. Whoever runs the commands handles what cannot be decoded.
+/// Predicts whether commands are slow, so that they can be kept off the event loop. The estimate is local to this
+/// replica, and no result depends on it. Decoding errors are left to the code that runs the commands.
 extension KeyPartition {
     /// Returns how many elements the commands of the entry visit, up to `limit`, at which it is slow. A command with as
     /// many arguments is slow too.
@@ -97,8 +97,8 @@ extension KeyPartition {
         }
     }
 
-    /// Returns the length and the effort of the first part of an entry whose units can share one time. A slow unit is a
-    /// part by itself, and a part ends when its units have become slow together.
+    /// Returns the length and the effort of the first part of an entry whose batches can share one timestamp. A slow
+    /// batch is a part by itself, and a part ends when its batches have become slow together.
     package func firstPart(ofEntry data: [UInt8], limit: Int) -> (length: Int, effort: Int) {
         data.withUnsafeBytes { bytes in
             var (length, sum, isClosed) = (0, 0, false)
@@ -136,7 +136,7 @@ extension Keyspace {
         return visits(effort, &arguments, call.database)
     }
 
-    /// `call` is behind the command's name.
+    /// `call` is positioned after the command's name.
     fileprivate func visits(_ effort: CommandEffort, _ call: inout some IteratorProtocol<[UInt8]>, _ database: Int)
         -> Int
     {
@@ -185,7 +185,8 @@ extension Keyspace {
         return scriptInput(&arguments, call.database)
     }
 
-    /// `call` is behind the script. Only its first four keys and arguments are looked at, because every call pays.
+    /// `call` is positioned after the script. Only its first four keys and arguments are looked at, because this runs
+    /// for every call.
     private func scriptInput(_ call: inout some IteratorProtocol<[UInt8]>, _ database: Int) -> ScriptHistory.Input {
         var input = ScriptHistory.Input()
         for place in 0..<max(0, call.next().flatMap { Decimal.integer($0) } ?? 0) {
@@ -223,7 +224,7 @@ extension Keyspace {
 }
 
 extension Value {
-    /// Going through so many bytes of a string takes about as long as visiting an element.
+    /// Scanning this many bytes of a string takes about as long as visiting an element.
     fileprivate static let bytesPerElement = 256
 
     var elementCount: Int {

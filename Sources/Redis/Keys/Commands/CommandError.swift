@@ -1,11 +1,11 @@
-/// Why a command did nothing. The texts are Redis's.
+/// Why a command did nothing. The messages are Redis's.
 package enum CommandError: Error, Equatable, Sendable {
     case wrongType
     case syntax
     case notAnInteger
     case notAFloat
     case noSuchKey
-    /// The whole text, which begins with the code.
+    /// The full message, starting with the error code.
     case message(String)
     /// Not an error: there is nothing for the command yet, so it waits (see `Keyspace.block`).
     case blocked

@@ -2,8 +2,8 @@ import Primitives
 import RESP
 
 extension Command {
-    /// The commands on keys, by the file that contains them. They are made anew each time, because tables keep only
-    /// what they need of them.
+    /// The commands on keys, by the file that contains them. They are rebuilt on each access, because the registries
+    /// keep only what they need of them.
     package static var onKeys: [Command] {
         StringCommands.commands + GenericCommands.commands + BitmapCommands.commands + ListCommands.commands
             + HashCommands.commands + HashCommands.expiryCommands + SetCommands.commands + SortedSetCommands.commands
@@ -12,19 +12,19 @@ extension Command {
     }
 }
 
-/// The commands on keys that a program knows, with their code, by name. This is a separate hash table with open
+/// The commands on keys that this version knows, with their code, by name. This is a separate hash table with open
 /// addressing, because a lookup in a dictionary costs as much as a small command.
 ///
-/// Members of a cluster may run programs that know different commands. Every command, option or encoding that is newer
+/// Members of a cluster may run versions that know different commands. Every command, option or encoding that is newer
 /// than version 0.1.0 has a feature level. It works as soon as the log says that all replicas have reached this level
-/// (`Keyspace.level`). Until then, a newer program answers like the older ones and changes nothing.
+/// (`Keyspace.level`). Until then, a newer version answers like the older ones and changes nothing.
 package final class KeyCommands: Sendable {
     struct Row {
         /// In lower case.
         let name: [UInt8]
         let run: Handler
         let level: UInt16
-        /// Refused if there is no room for more.
+        /// Refused when out of memory.
         let takesMemory: Bool
         let arity: Int
         let flags: Command.Flags
@@ -34,7 +34,7 @@ package final class KeyCommands: Sendable {
 
     package static let all = KeyCommands(Command.onKeys, newestLevel: FeatureLevel.newest)
 
-    /// The newest feature level whose rules the program can follow. A log that needs a newer one stops the program.
+    /// The newest feature level whose rules this version can follow. A log that needs a newer one stops the process.
     ///
     /// - 1: the commands of version 0.1.0.
     /// - 2: Lua scripts and functions, HyperLogLogs, the geo commands, the LFU policies, and fields of hashes that

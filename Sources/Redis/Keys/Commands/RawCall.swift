@@ -1,6 +1,6 @@
 import Primitives
 
-/// The name and arguments of a command, where they lie in an encoded unit.
+/// The name and arguments of a command, where they lie in an encoded batch.
 struct RawCall: IteratorProtocol {
     let database: Int
     /// The number of commands in its transaction, or 1.
@@ -8,7 +8,7 @@ struct RawCall: IteratorProtocol {
     private var reader: ByteReader
     private(set) var count: Int
 
-    /// Leaves the reader behind the command.
+    /// Leaves the reader positioned after the command.
     private init(from reader: inout ByteReader, transactionSize: Int) throws(DecodeError) {
         self.transactionSize = transactionSize
         database = try KeyBatch.readDatabase(&reader)
@@ -25,8 +25,8 @@ struct RawCall: IteratorProtocol {
 
     mutating func next() -> [UInt8]? { nextInPlace().map { [UInt8]($0) } }
 
-    /// Returns true at the first command or watched key of the unit that matches. Whoever runs the unit handles what
-    /// cannot be decoded.
+    /// Returns true at the first command or watched key of the batch that matches. Decoding errors are left to the code
+    /// that runs the batch.
     @inline(__always)
     static func any(
         in batch: UnsafeRawBufferPointer,

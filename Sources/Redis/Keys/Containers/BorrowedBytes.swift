@@ -19,7 +19,7 @@ extension BorrowedBytes {
     @inline(__always)
     func equals(_ other: BorrowedBytes) -> Bool {
         guard count == other.count else { return false }
-        // Names that begin alike, such as `user:17` and `user:18`, usually differ at the end.
+        // Names that share a prefix, such as `user:17` and `user:18`, usually differ at the end.
         var end = count
         while end >= 8 {
             end -= 8
@@ -32,7 +32,7 @@ extension BorrowedBytes {
         return true
     }
 
-    /// Compares bytes as unsigned numbers. A prefix precedes the longer text.
+    /// Compares bytes as unsigned numbers. A prefix precedes the longer string.
     func precedes(_ other: BorrowedBytes) -> Bool {
         let common = Swift.min(count, other.count)
         var position = 0
@@ -93,10 +93,10 @@ extension [UInt8] {
         if capacity > 512, count < capacity / 2 { trim() }
     }
 
-    /// True if no capacity is worth giving back.
+    /// True if there is too little spare capacity to be worth freeing.
     var isTight: Bool { capacity <= count + 32 }
 
-    /// Gives back the capacity that is not used.
+    /// Frees the capacity that is not used.
     mutating func trim() {
         if !isTight { self = withUnsafeBufferPointer { [UInt8]($0) } }
     }

@@ -1,8 +1,8 @@
-/// An array in groups. The first write to one of two copies copies the list of groups, and a single group. With one
-/// array for millions of elements, that write would stop the event loop for a tenth of a second.
+/// An array stored in groups, so that copy-on-write only copies the list of groups and a single group. With one array
+/// for millions of elements, that write would stop the event loop for a tenth of a second.
 struct GroupedArray<Element: Sendable>: Sendable {
     /// Groups of small elements are longer, so that the list of groups stays short, and so that a group that was copied
-    /// leaves a hole of whole pages, which the kernel can have back.
+    /// leaves a hole of whole pages, which the kernel can reclaim.
     private static var bits: Int {
         switch MemoryLayout<Element>.stride {
         case ...4: 13
@@ -43,7 +43,7 @@ struct GroupedArray<Element: Sendable>: Sendable {
         @inline(__always) set { change(index) { $0 = newValue } }
     }
 
-    /// Gives access to an element without counting references to it.
+    /// Gives access to an element without retaining it.
     @inline(__always)
     func read<R>(_ index: Int, _ body: (borrowing Element) -> R) -> R {
         guard index >= Self.size else { return first.withUnsafeBufferPointer { body($0[index]) } }
@@ -71,7 +71,7 @@ struct GroupedArray<Element: Sendable>: Sendable {
             first.append(element)
         } else {
             if Self.place(count) == 0 {
-                // An array that grows by itself would end with up to twice the room.
+                // Automatic growth could leave up to twice the capacity needed.
                 var group: [Element] = []
                 group.reserveCapacity(Self.size)
                 others.append(group)
@@ -97,7 +97,7 @@ extension Array {
         withUnsafeBufferPointer { $0.baseAddress.map { UnsafeRawPointer($0 + index) } }
     }
 
-    /// The same for the count of the array's references. It lies before the elements, next to their number.
+    /// The same for the array's reference count, which is stored before the elements, next to their count.
     @inline(__always)
     var addressOfHeader: UnsafeRawPointer? { address(of: 0).map { $0 - 24 } }
 }

@@ -1,7 +1,7 @@
 import Primitives
 
 extension HashTable {
-    /// Writes everything that the table's behaviour depends on, including places and the order of chains. A table that
+    /// Writes everything that the table's behaviour depends on, including slots and the order of chains. A table that
     /// is read back continues with the same cursors, the same order and the same random choices.
     package func encode(
         into writer: inout ByteWriter,
@@ -10,7 +10,7 @@ extension HashTable {
         writer.write(seed)
         writer.write(UInt8(level))
         writer.writeVarint(UInt64(split))
-        // For each bucket, the places in its chain plus one, then 0.
+        // For each bucket, the slots in its chain plus one, then 0.
         for bucket in 0..<heads.count {
             var slot = heads[bucket]
             while slot >= 0 {
@@ -26,7 +26,7 @@ extension HashTable {
         }
     }
 
-    /// Reads what `encode` wrote. `placed` is called for each new entry. Throws if chains share a place, leave one out,
+    /// Reads what `encode` wrote. `placed` is called for each new entry. Throws if chains share a slot, leave one out,
     /// or contain a key of another bucket.
     package init(
         from reader: inout ByteReader,
@@ -51,7 +51,7 @@ extension HashTable {
         let used = chains.count
         guard used < Int(Int32.max) else { throw .malformed("hash table") }
 
-        // Every place must be in exactly one chain.
+        // Every slot must be in exactly one chain.
         var bucketOf: [Int32] = Array(repeating: -1, count: used)
         var heads: [Int32] = Array(repeating: -1, count: buckets)
         var next: [Int32] = Array(repeating: -1, count: used)

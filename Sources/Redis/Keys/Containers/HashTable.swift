@@ -6,8 +6,8 @@ package typealias KeyTable<Value: Sendable> = HashTable<EntryChunk<Value>>
 /// A hash table for keys, fields and members. It uses linear hashing over a slab of entries, which is divided into
 /// chunks. The kind of the chunks decides how an entry is stored.
 ///
-/// - The slab has no holes, because the last entry moves to the place of a removed one. Therefore memory follows the
-///   count, places are numbers below `count`, and a random place is a fair choice.
+/// - The slab has no holes, because the last entry moves to the slot of a removed one. Therefore memory follows the
+///   count, slots are numbers below `count`, and a random slot is a fair choice.
 /// - The table grows and shrinks by one bucket at a time, so no rehash blocks the event loop.
 /// - `scan` walks in the order of bit-reversed hashes. A bucket is an interval in that order, and a split divides the
 ///   interval in half. Therefore a cursor stays valid when the table grows or shrinks: an entry that is in the table
@@ -23,7 +23,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
     private struct Link {
         /// The lower half of the key's hash.
         let hash: UInt32
-        /// The next place in the chain of the entry's bucket, or -1.
+        /// The next slot in the chain of the entry's bucket, or -1.
         var next: Int32
     }
 
@@ -40,7 +40,8 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
 
     package init(seed: UInt64) { self.seed = seed }
 
-    /// Makes a table for this number of entries, which are then added. It ends as if it had grown with them.
+    /// Creates a table for this number of entries, which are then added. The result is the same as if it had grown
+    /// incrementally.
     init(seed: UInt64, expecting count: Int) {
         self.seed = seed
         guard count > 1 else { return }
@@ -81,15 +82,15 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
         return Int(truncatingIfNeeded: hash & ((1 << UInt64(level + 1)) - 1))
     }
 
-    /// Returns the entry's place, which is valid until the next insertion or removal.
+    /// Returns the entry's slot, which is valid until the next insertion or removal.
     @inline(__always)
     package func find(_ key: [UInt8]) -> Int32? {
         guard count > 0 else { return nil }
         return find(key, hash(of: key))
     }
 
-    /// The same for a table in an array. `tables[0].find(key)` would copy the table first, and count references to all
-    /// its parts. The compiler leaves that out only for a parameter that is borrowed.
+    /// The same for a table in an array. `tables[0].find(key)` would copy the table first, and retain all its parts.
+    /// The compiler leaves that out only for a parameter that is borrowed.
     static func find(_ key: [UInt8], in table: borrowing HashTable) -> Int32? { table.find(key) }
 
     @inline(__always)
@@ -97,7 +98,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
         var slot = heads[bucket(hash)]
         while slot >= 0 {
             let link = links[Int(slot)]
-            // Entries are read in place, because a copy would count references to the key and the value.
+            // Entries are read in place, because a copy would retain the key and the value.
             if link.hash == UInt32(truncatingIfNeeded: hash), read(slot, { $0.hasKey(key, at: $1) }) { return slot }
             slot = link.next
         }
@@ -105,12 +106,12 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
     }
 
     func hash(of key: [UInt8]) -> UInt64 {
-        // A closure that used `self` would copy the table, and count references to all its parts.
+        // A closure that used `self` would copy the table, and retain all its parts.
         let seed = seed
         return key.withUnsafeBytes { Self.hash($0, seed) }
     }
 
-    /// Returns the place of a key with this hash that fits.
+    /// Returns the slot of a key with this hash for which `fits` is true.
     func find(hash: UInt64, where fits: (Chunk.Content) -> Bool) -> Int32? {
         guard count > 0 else { return nil }
         var slot = heads[bucket(hash)]
@@ -126,7 +127,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
     private static func chunk(_ slot: Int32) -> Int { Int(slot) >> chunkBits }
     private static func index(_ slot: Int32) -> Int { Int(slot) & (chunkSize - 1) }
 
-    /// Returns the same place if its entry has this hash, and otherwise the next place in the chain.
+    /// Returns the same slot if its entry has this hash, and otherwise the next slot in the chain.
     func next(_ slot: Int32, unless hash: UInt64) -> Int32 {
         self.hash(at: slot) == UInt32(truncatingIfNeeded: hash) ? slot : next(of: slot)
     }
@@ -137,7 +138,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
     @inline(__always)
     func prefetchChunk(_ slot: Int32) { chunks.address(of: Self.chunk(slot))?.prefetch() }
 
-    /// Returns true if there is an entry at this place and it has this key.
+    /// Returns true if there is an entry at this slot and it has this key.
     func holds(_ key: [UInt8], at slot: Int32) -> Bool {
         guard isPlace(slot) else { return false }
         return read(slot) { chunk, index in chunk.hasKey(key, at: index) }
@@ -147,7 +148,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
 
     private func hash(at slot: Int32) -> UInt32 { links[Int(slot)].hash }
 
-    /// Gives access to the chunk that contains this place.
+    /// Gives access to the chunk that contains this slot.
     @inline(__always)
     func read<R>(_ slot: Int32, _ body: (borrowing Chunk, _ index: Int) -> R) -> R {
         chunks.read(Self.chunk(slot)) { chunk in body(chunk, Self.index(slot)) }
@@ -158,7 +159,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
         chunks.change(Self.chunk(slot)) { chunk in body(&chunk, Self.index(slot)) }
     }
 
-    /// The content at a place that `find`, `insert` or `scan` returned.
+    /// The content at a slot that `find`, `insert` or `scan` returned.
     package subscript(slot: Int32) -> Chunk.Content {
         @inline(__always) get { read(slot) { chunk, index in chunk[index] } }
         @inline(__always) set { change(slot) { chunk, index in chunk[index] = newValue } }
@@ -166,9 +167,9 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
 
     package subscript(key: [UInt8]) -> Chunk.Content? { find(key).map { self[$0] } }
 
-    // MARK: Change
+    // MARK: Mutation
 
-    /// Adds a key that is not in the table, and returns its place.
+    /// Adds a key that is not in the table, and returns its slot.
     @discardableResult
     package mutating func insert(_ key: [UInt8], _ content: Chunk.Content) -> Int32 {
         insert(key, hash(of: key), content)
@@ -210,7 +211,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
         return removed
     }
 
-    /// Removes an entry. The last one moves to its place.
+    /// Removes an entry. The last one moves to its slot.
     mutating func remove(at slot: Int32) {
         relink(slot, to: next(of: slot), from: bucket(UInt64(hash(at: slot))))
         count -= 1
@@ -298,7 +299,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
 
     // MARK: Coding, see HashTable+Coding.swift
 
-    /// Returns true if there is an entry at this place.
+    /// Returns true if there is an entry at this slot.
     func isPlace(_ slot: Int32) -> Bool { slot >= 0 && slot < count }
 
     func next(of slot: Int32) -> Int32 { links[Int(slot)].next }
@@ -314,7 +315,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
         if count >> Self.chunkBits == chunks.count {
             // Only a table that expects more entries has more buckets than entries here.
             let expected = min(Self.chunkSize, max(0, heads.count - count))
-            // In a large table, the room for a whole chunk hardly counts.
+            // In a large table, the cost of reserving a whole chunk is negligible.
             let chunk =
                 chunks.count < 8
                 ? Chunk(capacity: expected)
@@ -326,7 +327,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
         count += 1
     }
 
-    // MARK: Walks
+    // MARK: Iteration
 
     /// Calls `body` for the entries of one or more buckets, until it has seen about `wanted` entries. Returns the
     /// cursor for the next call, or 0 at the end. Any cursor is valid.
@@ -367,7 +368,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
         return v.byteSwapped
     }
 
-    /// Calls `body` for every entry in the order of places, until `body` returns false.
+    /// Calls `body` for every entry in the order of slots, until `body` returns false.
     package func forEach(
         _ body: (_ slot: Int32, _ key: [UInt8], _ content: Chunk.Content) throws -> Bool
     ) rethrows {
@@ -389,7 +390,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
         return keys
     }
 
-    /// Returns the place of a random entry. All entries are equally likely. The table must not be empty.
+    /// Returns the slot of a random entry. All entries are equally likely. The table must not be empty.
     package func randomSlot(_ random: inout Xoshiro256) -> Int32 {
         precondition(count > 0)
         return Int32(random.below(UInt64(count)))

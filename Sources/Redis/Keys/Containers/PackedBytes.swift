@@ -1,5 +1,5 @@
-/// A small list, hash, set or sorted set in one piece of memory: a header, and behind it what `Listpack` or
-/// `IntegerSet` keeps there. The layout is never written to a disk or sent.
+/// A small list, hash, set or sorted set in a single buffer: a header, followed by the data of a `Listpack` or
+/// `IntegerSet`. The layout is never written to a disk or sent.
 ///
 /// Up to `inlineMax` bytes have no allocation at all, because a database stores them next to their key. A command then
 /// reads them through a window onto the array of the key's chunk, or changes a copy that it puts back.
@@ -79,7 +79,7 @@ package struct PackedBytes: Sendable {
     /// The seed of the hash table that the value becomes when it grows.
     var seed: UInt64 { read { $0.load(UInt64.self, at: 5) } }
 
-    // MARK: Change
+    // MARK: Mutation
 
     @inline(__always)
     private mutating func write(_ body: (UnsafeMutableRawBufferPointer) -> Void) {
@@ -87,7 +87,7 @@ package struct PackedBytes: Sendable {
         storage.withUnsafeMutableBytes { body($0) }
     }
 
-    /// Changes the size by `growth` bytes. `body` rearranges them, and has room for both the old and the new size.
+    /// Changes the size by `growth` bytes. `body` rearranges them, and has space for both the old and the new size.
     @inline(__always)
     mutating func change(growth: Int, count: Int, _ body: (UnsafeMutableRawBufferPointer) -> Void) {
         if growth > 0 { storage.lengthen(by: growth) }
@@ -98,7 +98,7 @@ package struct PackedBytes: Sendable {
         if growth < 0 { storage.shorten(by: -growth) }
     }
 
-    /// Gives back unused capacity, when nothing more is going to be added.
+    /// Frees unused capacity, when nothing more is going to be added.
     mutating func trim() {
         precondition(length == 0)
         storage.trim()
@@ -106,7 +106,7 @@ package struct PackedBytes: Sendable {
 
     // MARK: Memory
 
-    /// The estimated memory of a packed value with this many bytes behind the header.
+    /// The estimated memory of a packed value with this many bytes after the header.
     static func footprint(_ content: Int) -> Int {
         let size = header + content
         return size <= inlineMax ? size : size + size / 16 + MemoryCosts.allocation

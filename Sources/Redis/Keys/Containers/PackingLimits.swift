@@ -2,9 +2,9 @@ import Primitives
 
 /// How large sets and sorted sets may be while they are packed.
 ///
-/// Hashes, lists and sets of integers are packed at every feature level, because nobody can tell. Other sets and sorted
-/// sets are packed from level 3 on: below it, snapshots contain the buckets of their hash tables, and random members
-/// and cursors depend on those.
+/// Hashes, lists and sets of integers are packed at every feature level, because packing them has no observable effect.
+/// Other sets and sorted sets are packed from level 3 on: below it, snapshots contain the buckets of their hash tables,
+/// and random members and cursors depend on those.
 struct PackingLimits: Sendable {
     /// The number of members of a packed set, and the length of each. These are the defaults of Redis 7.2.
     static let wordsMax = 128
@@ -20,7 +20,7 @@ struct PackingLimits: Sendable {
 }
 
 extension Keyspace {
-    /// The feature level from which on sets of words and sorted sets are packed, and estimates are `footprint`s.
+    /// The feature level from which sets of strings and sorted sets are packed, and estimates are `footprint`s.
     static let packingLevel: UInt16 = FeatureLevel.keyspaceV3
 
     var packing: PackingLimits {
@@ -28,7 +28,7 @@ extension Keyspace {
         return PackingLimits(
             integers: configuration.setMaxIntsetEntries,
             words: PackingLimits.wordsMax,
-            // Each change moves the whole piece, and loading one searches it for each member.
+            // Each change moves the whole buffer, and loading one searches it for each member.
             sortedMembers: min(configuration.zsetMaxListpackEntries, 1024),
             sortedMemberBytes: min(configuration.zsetMaxListpackValue, 1024)
         )
@@ -38,13 +38,13 @@ extension Keyspace {
     /// to look at.
     ///
     /// This is done in the log, entry by entry, because replicas must agree on the form of each value, and all of them
-    /// would stand still for seconds if a million values were packed at once.
+    /// would stall for seconds if a million values were packed at once.
     mutating func packOlderValues(limit: Int) -> Bool {
-        // A look at a value is much cheaper than packing it.
+        // Inspecting a value is much cheaper than packing it.
         let packingCost = 16
         var left = limit * packingCost
         for database in databases.indices where databases[database].olderCount > 0 {
-            // The walk goes down, because the last key moves to the place of one that is removed.
+            // Iterates backwards, because the last key moves into the slot of one that is removed.
             var slot = min(databases[database].olderCount, keyCount(database))
             while slot > 0, left > 0 {
                 slot -= 1

@@ -4,10 +4,10 @@ import Primitives
 package protocol TableChunk: Sendable {
     /// What an entry holds besides its key.
     associatedtype Content: Sendable
-    /// An entry that moves to another place.
+    /// An entry that moves to another slot.
     associatedtype Entry
 
-    /// - Parameter capacity: the number of entries to make room for.
+    /// - Parameter capacity: the number of entries to reserve space for.
     init(capacity: Int)
     var count: Int { get }
     subscript(index: Int) -> Content { get set }
@@ -17,7 +17,7 @@ package protocol TableChunk: Sendable {
     mutating func append(_ key: [UInt8], _ content: Content)
     mutating func removeLast() -> Entry
     mutating func replace(_ index: Int, with entry: Entry)
-    /// Makes the chunk that follows this full one in a large table.
+    /// Creates the chunk that follows this full one in a large table.
     mutating func successor(capacity: Int) -> Self
 }
 

@@ -1,8 +1,8 @@
 import Primitives
 
-/// What a table knows about an entry besides its key and its value.
+/// An entry's metadata: what a table stores besides its key and value.
 package protocol EntryFacts: Sendable {
-    /// Everything except the deadline. Most entries have none, so it takes no room in their rows.
+    /// Everything except the deadline. Most entries have none, so it takes no space in their rows.
     associatedtype Fixed: BitwiseCopyable & Sendable
 
     init(_ fixed: Fixed, expiresAt: Int64)
@@ -11,7 +11,7 @@ package protocol EntryFacts: Sendable {
     var expiresAt: Int64 { get }
 }
 
-/// The facts of a field of a hash, or of a member of a set.
+/// The metadata of a field of a hash, or of a member of a set.
 package struct NoFacts: EntryFacts {
     init() {}
     package init(_ fixed: Void, expiresAt: Int64) {}
@@ -21,15 +21,15 @@ package struct NoFacts: EntryFacts {
 
 /// The keys of a database with their values, the fields of a large hash with theirs, or the members of a large set.
 ///
-/// An array takes 40 bytes more than what it holds, which is as much as a usual key or value has. Therefore everything
-/// short is together in one array, `bytes`, in the order of the entries: the key, the deadline if there is one, and the
-/// value. A change of a length moves everything behind it, which is at most 25 KiB. For a long key or a large value,
-/// `bytes` only has one byte, its place in `boxes`.
+/// An array has 40 bytes of overhead, as much as a typical key or value. Therefore everything short is together in one
+/// array, `bytes`, in the order of the entries: the key, the deadline if there is one, and the value. A change of a
+/// length moves everything after it, which is at most 25 KiB. For a long key or a large value, `bytes` only has one
+/// byte, its index in `boxes`.
 package struct ValueChunk<Facts: EntryFacts>: TableChunk {
     /// The `keyCount` of a key in `boxes`.
     private static var long: UInt8 { 255 }
 
-    /// How much a packed value may shrink and still keep its room. A queue that gains and loses an element, or a field
+    /// How much a packed value may shrink and still keep its space. A queue that gains and loses an element, or a field
     /// whose value varies in length, then moves nothing.
     private static var paddingMax: Int { 24 }
 
@@ -84,7 +84,7 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
 
     private var rows: [Row] = []
     private var bytes: [UInt8] = []
-    /// Nil marks a free place. The last one is never free.
+    /// Nil marks a free slot. The last one is never free.
     private var boxes: [Value?] = []
 
     package init(capacity: Int) { rows.reserveCapacity(capacity) }
@@ -99,7 +99,7 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
         }
     }
 
-    /// Changes the facts other than the deadline, which takes longer to find.
+    /// Changes the metadata other than the deadline, which takes longer to find.
     @inline(__always)
     mutating func changeFixed(at index: Int, _ body: (inout Facts) -> Void) {
         var facts = Facts(rows[index].fixed, expiresAt: 0)
@@ -238,7 +238,7 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
     func nextDeadline(at index: Int) -> Int64 { boxedValue(index)?.nextDeadline ?? 0 }
     func isSpent(at index: Int, _ now: Int64) -> Bool { boxedValue(index)?.isSpent(at: now) ?? false }
 
-    // These only name what to prefetch. To do it here would copy the chunk, and count references to its arrays.
+    // These only return the addresses to prefetch. Prefetching here would copy the chunk and retain its arrays.
     typealias Address = UnsafeRawPointer?
 
     /// What `addresses(ofEntry:)` reads.
@@ -255,7 +255,7 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
 
     // MARK: Boxes
 
-    /// Returns the box whose place is at this offset of `bytes`.
+    /// Returns the box whose index is at this offset of `bytes`.
     private func box(at offset: Int) -> Value {
         guard let value = boxes[Int(bytes[offset])] else { preconditionFailure("a lost box") }
         return value
@@ -300,7 +300,7 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
     package mutating func append(_ key: [UInt8], _ content: Facts) {
         let (index, end) = (rows.count, bytes.count)
         let isLong = key.count > MemoryCosts.shortMax
-        // An array that grows by itself would end with room for more entries than a chunk has.
+        // Automatic growth would allocate more entries than a chunk can hold.
         if index == rows.capacity { rows.reserveCapacity(index < 4 ? 4 : index < 16 ? 16 : index < 32 ? 32 : 64) }
         rows.append(
             Row(begin: UInt16(end), keyCount: isLong ? ValueChunk.long : UInt8(key.count), fixed: content.fixed)
@@ -332,8 +332,8 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
         if let value = entry.boxed { bytes[rows[index].valueBegin] = addBox(value) }
     }
 
-    /// The new chunk gets the room in which this one has grown. If each grew by itself, the steps would leave holes in
-    /// the heap that take a tenth as much memory as the keys.
+    /// The new chunk takes over the buffer in which this one has grown. If each grew by itself, the steps would leave
+    /// holes in the heap that take a tenth as much memory as the keys.
     package mutating func successor(capacity: Int) -> ValueChunk {
         var next = ValueChunk(capacity: capacity)
         if bytes.isTight {

@@ -6,8 +6,8 @@ extension Keyspace.Object: EntryFacts {
     /// The numbers are in parts of two bytes, so that a row needs no padding.
     ///
     /// Of the version, 48 bits are kept, because WATCH only compares it with an earlier one. They last for nine years
-    /// at a million changes a second, or for 65,536 owners that answer early (`skipVersions`), and then begin anew.
-    /// Only from then on would a program of feature level 2, which keeps all bits, see other versions.
+    /// at a million changes a second, or for 65,536 owners that answer early (`skipVersions`), and then wrap around.
+    /// Only from then on would a node at feature level 2, which keeps all bits, see other versions.
     package struct Fixed: BitwiseCopyable, Sendable {
         fileprivate let version: (low: Halves, high: UInt16)
         fileprivate let usedAt: Halves

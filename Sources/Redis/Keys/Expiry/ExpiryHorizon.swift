@@ -3,20 +3,20 @@ import Primitives
 /// Tells whether a read could see an expiry that the log has not reached yet.
 ///
 /// Until the time of an applied entry is past a deadline, an entry with an earlier time may still renew the key: one
-/// that is on its way, or one of the next owner, whose clock is a little behind. So no read may report it as gone.
+/// that is in flight, or one of the next owner, whose clock is a little behind. So no read may report it as gone.
 package struct ExpiryHorizon {
     /// No key or field expires before `firstDeadline` in the state of this index.
     private var index: LogIndex?
     private var firstDeadline = Int64.max
 
-    /// They name no key, and look at none.
+    /// Commands that neither name nor read any key.
     private static let blindCommands = [".statistics", ".configuration", "dbsize"].map { Array($0.utf8) }
-    /// Its patterns name further keys.
+    /// SORT's patterns refer to additional keys.
     private static let sort = Array("sort".utf8)
 
     package init() {}
 
-    /// False if the unit finds the same keys and fields at `time` as at the time of the log. The keys are not changed;
+    /// False if the batch finds the same keys and fields at `time` as at the time of the log. The keys are not changed;
     /// passing them by value would copy them.
     package mutating func isCrossed(by batch: UnsafeRawBufferPointer, at time: Timestamp, in keys: inout KeyPartition)
         -> Bool

@@ -4,7 +4,7 @@ import Primitives
 /// Therefore the caller checks the key itself after popping a row. The heap is rebuilt when most of its rows are stale.
 ///
 /// A row has the 64-bit hash of the key instead of its name, which would take four times as much memory. If two keys
-/// have the same hash, the row counts for the one whose deadline fits.
+/// have the same hash, the row applies to the one whose deadline matches.
 struct ExpiryQueue: Sendable {
     struct Row: Sendable {
         var deadline: Int64
@@ -108,7 +108,7 @@ struct ExpiryQueue: Sendable {
         return (count, rows)
     }
 
-    /// The format of feature level 1: a key that exists is written as its place in the table, and any other by name.
+    /// The format of feature level 1: a key that exists is written as its slot in the table, and any other by name.
     func encode(into writer: inout ByteWriter, _ table: ObjectTable) {
         writer.writeVarint(UInt64(count))
         writer.writeVarint(UInt64(rows.count))

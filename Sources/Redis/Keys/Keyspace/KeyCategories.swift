@@ -4,7 +4,7 @@ import Primitives
 package struct KeyCategory: Equatable, Sendable {
     package var name: String
     package var prefix: [UInt8]
-    /// The time to live in milliseconds of a key that gets none from its command; 0: it lives on.
+    /// The time to live in milliseconds of a key that gets none from its command; 0: it never expires.
     package var timeToLive: Int64
     /// The longest time to live in milliseconds; 0: any.
     package var maxTimeToLive: Int64
@@ -37,7 +37,8 @@ package struct KeyCategories: Equatable, Sendable {
 
     func index(of key: [UInt8]) -> Int? { rows.firstIndex { key.starts(with: $0.prefix) } }
 
-    /// Returns the deadline of a key for which a command wants this one. All in milliseconds since 1970; 0: none.
+    /// Applies the category's rules to the deadline that a command requested. Times are in milliseconds since 1970; 0:
+    /// none.
     func deadline(of key: [UInt8], wanted: Int64, now: Int64, _ random: inout Xoshiro256) -> Int64 {
         guard let index = index(of: key) else { return wanted }
         let row = rows[index]

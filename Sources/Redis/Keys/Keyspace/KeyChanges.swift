@@ -1,6 +1,6 @@
 import Primitives
 
-/// The names of keys that have changed, for clients that keep copies of what they have read (`CLIENT TRACKING`).
+/// The names of keys that have changed, for clients that cache what they have read (`CLIENT TRACKING`).
 ///
 /// The names stand for the keys of all databases, as in Redis.
 package struct KeyChanges: Equatable, Sendable {
@@ -45,7 +45,7 @@ package struct KeyChanges: Equatable, Sendable {
 
 extension KeyPartition {
     /// True while the names of changed keys are gathered. This is not part of the replicated state: the owner decides
-    /// it for its own copy.
+    /// it for its own replica.
     package var gathersChanges: Bool {
         get { keyspace.changes != nil }
         set { if newValue != gathersChanges { keyspace.changes = newValue ? KeyChanges() : nil } }
@@ -60,8 +60,8 @@ extension KeyPartition {
 }
 
 extension KeyEntryWriter {
-    /// Returns the only unit of a log entry, or nil if somebody else may have changed a key after the unit had named
-    /// it. For example, a key that the unit has read may be evicted behind it.
+    /// Returns the only batch of a log entry, or nil if somebody else may have changed a key after the batch had named
+    /// it. For example, a key that the batch has read may be evicted after it.
     package static func onlyBatch(of entry: [UInt8]) -> (relay: RelayID, sequence: UInt64)? {
         entry.withUnsafeBytes { raw in try? onlyBatch(raw) }
     }
@@ -77,10 +77,10 @@ extension KeyEntryWriter {
             case .batch where batch == nil:
                 batch = (RelayID(rawValue: try reader.read(UInt64.self)), try reader.readVarint())
                 _ = try reader.readVarint()
-                _ = try reader.readRaw(count: try reader.readCount(limit: .max, "key unit"))
+                _ = try reader.readRaw(count: try reader.readCount(limit: .max, "key batch"))
             // Changes no keys.
             case .housekeeping: break
-            // The unit finds what this has left.
+            // An expiry before the batch is harmless, because the batch sees its result.
             case .expire where batch == nil: break
             case .uses:
                 for _ in 0..<(try reader.readCount(limit: 1 << 20, "keys")) {

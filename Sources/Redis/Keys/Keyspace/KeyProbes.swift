@@ -8,7 +8,7 @@ import Primitives
 ///
 /// Source: Valkey 8 does this for the commands of a batch, `src/memory_prefetch.c`.
 package struct KeyProbes {
-    /// More keys would push each other out of the nearest cache.
+    /// More keys would push each other out of the L1 cache.
     package static let limit = 32
     /// A table with fewer entries stays in the caches anyway.
     static let smallTable = 2048
@@ -37,7 +37,7 @@ extension KeyPartition {
         keyspace.databases.contains { $0.objects.count >= KeyProbes.smallTable }
     }
 
-    /// Adds the first key of each command of a unit. Whoever runs the unit handles what cannot be decoded.
+    /// Adds the first key of each command of a batch. Decoding errors are left to the code that runs the batch.
     package func note(_ batch: UnsafeRawBufferPointer, in probes: inout KeyProbes) {
         guard batch.first == KeyBatch.Kind.commands.rawValue else { return }
         var reader = ByteReader(batch)
@@ -65,7 +65,7 @@ extension KeyPartition {
         if probes.rows.count > 1 { keyspace.databases[probes.database].objects.prefetch(&probes.rows) }
     }
 
-    /// Returns false if the database is too small. Never inlined: to ask a table anything copies it first.
+    /// Returns false if the database is too small. Never inlined: any access to a table copies it first.
     @inline(never)
     private func begin(_ probes: inout KeyProbes, in database: Int) -> Bool {
         let table = keyspace.databases[database].objects

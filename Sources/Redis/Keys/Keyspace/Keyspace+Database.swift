@@ -7,7 +7,7 @@ extension Keyspace {
         var expires: ExpiryQueue
         /// Hashes with fields that expire, by the earliest deadline of a field.
         var hashDeadlines: Deadlines
-        /// The keys at places below this may have values that `packOlderValues` has yet to pack.
+        /// The keys at slots below this may have values that `packOlderValues` has yet to pack.
         var olderCount = 0
 
         init(objects: ObjectTable, expires: ExpiryQueue = ExpiryQueue()) {
@@ -20,12 +20,12 @@ extension Keyspace {
     }
 }
 
-/// What nearly every command asks of its key.
+/// The lookups that nearly every command makes.
 ///
 /// These methods change nothing. They are `mutating` because `databases[0].objects[slot]` would copy the table first,
-/// and count references to its six arrays, which takes longer than the lookup of a key.
+/// and retain its six arrays, which takes longer than the lookup of a key.
 extension Keyspace.Database {
-    /// Returns the place of a key, and whether its deadline, or that of a field of any hash, has come.
+    /// Returns the slot of a key, and whether its deadline, or that of a field of any hash, has come.
     @inline(never)
     mutating func find(_ key: [UInt8], at now: Int64) -> (slot: Int32, isDue: Bool, areFieldsDue: Bool)? {
         guard let slot = objects.find(key) else { return nil }

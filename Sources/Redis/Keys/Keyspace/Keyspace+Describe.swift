@@ -6,8 +6,8 @@ extension Keyspace {
     private static let describedBytes = 64 << 10
     private static let partOverhead = 16
 
-    /// `.describe key [key …]` is for rooms that mirror keys. It answers for as many keys as it gets through with about
-    /// a megabyte of work, and counts as no use of them.
+    /// `.describe key [key …]` is for rooms that mirror keys. It answers for as many keys as it can in about a megabyte
+    /// of work, and does not count as a use of them.
     ///
     /// A key that is missing gets a null. Others get their type, their deadline or 0, their version and their content:
     /// a list of strings, in pairs for hashes and sorted sets, or a null if it is too large or a stream.

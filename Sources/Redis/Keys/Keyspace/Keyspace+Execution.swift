@@ -148,7 +148,7 @@ extension Keyspace {
         parts.forget(id)
     }
 
-    /// Ends all waits of a relay without an answer, and its commands of which more was to come.
+    /// Ends all waits of a relay without a reply, and drops its incomplete multi-part commands.
     package mutating func forget(relay: UInt64) {
         for id in waiters.of(relay: relay) { waiters.remove(id) }
         parts.forget(relay: relay)

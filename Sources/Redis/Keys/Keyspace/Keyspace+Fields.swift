@@ -1,8 +1,8 @@
 /// Fields of hashes that are past their deadlines (HEXPIRE). A command that writes to a hash removes them first, and
-/// `expireDue` those that no command asks for. Until then, commands that read pass over them (see `LiveHash`).
+/// `expireDue` those that no command accesses. Until then, commands that read skip them (see `LiveHash`).
 extension Keyspace {
-    /// Removes up to `limit` fields of the hash at `slot` that are past their deadlines. The hash goes with its last
-    /// field. Returns how many there were; 0 for other values.
+    /// Removes up to `limit` fields of the hash at `slot` that are past their deadlines. The hash is deleted with its
+    /// last field. Returns how many there were; 0 for other values.
     mutating func expireFields(_ database: Int, _ key: [UInt8], _ slot: Int32, limit: Int) -> Int {
         let first = databases[database].objects.nextDeadline(at: slot)
         guard first != 0, first <= now else { return 0 }

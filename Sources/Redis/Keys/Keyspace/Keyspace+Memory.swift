@@ -68,8 +68,7 @@ extension Keyspace {
     ///
     /// A read outside of the log only changes the count that the owner shows. When that is above the count that the log
     /// knows of, the next entry tells all replicas to raise theirs. The higher the count is, the less often that
-    /// happens, so a key that is read all the time takes little room in the log. Chance plays no part in how replicas
-    /// apply it.
+    /// happens, so a key that is read all the time takes little space in the log. Replicas apply it without randomness.
     mutating func countUse(_ database: Int, _ key: [UInt8], _ slot: Int32) {
         guard counted != (database, slot) else { return }
         counted = (database, slot)
@@ -114,7 +113,7 @@ extension Keyspace {
 
     static let outOfMemory = "OOM command not allowed when used memory > 'maxmemory'."
 
-    /// Makes room before a command of the log. Returns false if there is no room and the command may need some.
+    /// Evicts keys before a logged command. Returns false if memory is still full and the command may need more.
     mutating func admits(_ arguments: [[UInt8]]) -> Bool {
         if configuration.maxMemory == 0 || isReading || makeRoom(limit: Keyspace.evictionLimit) { return true }
         // Replicas that do not know a command yet let it pass, and answer that it is unknown. This one must do so too.
@@ -188,7 +187,7 @@ extension Keyspace {
         }
     }
 
-    /// Returns a random key that the policy allows to evict.
+    /// Returns a random key that the policy may evict.
     private mutating func randomEvictable() -> (key: DatabaseKey, slot: Int32)? {
         let total = databases.indices.reduce(0) { $0 + evictableCount($1) }
         guard total > 0 else { return nil }
@@ -219,7 +218,7 @@ extension Keyspace {
         return nil
     }
 
-    /// Returns the place of the key with this deadline, or nil if the row is stale because the deadline has changed.
+    /// Returns the slot of the key with this deadline, or nil if the row is stale because the deadline has changed.
     private func slot(of row: ExpiryQueue.Row, _ database: Int) -> Int32? {
         databases[database].objects.find(hash: row.hash) { $0.expiresAt == row.deadline }
     }

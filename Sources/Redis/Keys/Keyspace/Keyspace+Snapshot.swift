@@ -2,8 +2,8 @@ import Primitives
 
 extension Keyspace {
     /// Versions of the snapshot's format. `first` is that of feature level 1, which version 0.1.0 reads, `second` that
-    /// of level 2, and `newest` is written at higher levels. Programs between two releases have written the others,
-    /// which begin with the level, and may end with the scripts and with parts of commands.
+    /// of level 2, and `newest` is written at higher levels. Development builds wrote the others, which begin with the
+    /// level, and may end with the scripts and with parts of commands.
     private static let (first, scripts, parts, second, newest): (UInt8, UInt8, UInt8, UInt8, UInt8) = (2, 4, 5, 6, 7)
 
     /// Writes the whole replicated state. A keyspace that is made from it gives the same replies to all later commands,
@@ -16,7 +16,7 @@ extension Keyspace {
     /// - `notifications`, `publications`, `notes`, `scriptFlushes` and `served`, which the caller has emptied
     /// - `keyBytes`, which follows from the keys
     ///
-    /// - Parameter wrote: called after each key. It may take out what has been written.
+    /// - Parameter wrote: called after each key. It may drain what has been written.
     package func encodeSnapshot(into writer: inout ByteWriter, wrote: (inout ByteWriter) -> Void = { _ in }) {
         assert(
             level >= FeatureLevel.keyspaceV2
@@ -109,7 +109,7 @@ extension Keyspace {
         }
     }
 
-    /// Throws if this program does not support the level, because other replicas may have used commands that it does
+    /// Throws if this version does not support the level, because other replicas may have used commands that it does
     /// not know.
     static func readLevel(_ reader: inout ByteReader, _ commands: KeyCommands) throws(DecodeError) -> UInt16 {
         let level = try reader.readCount(limit: Int(UInt16.max), "feature level of keys")

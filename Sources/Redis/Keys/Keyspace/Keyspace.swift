@@ -21,7 +21,7 @@ package struct Keyspace: Sendable {
 
     /// The feature level according to the log. Commands, encodings and rules of higher levels are not used.
     package internal(set) var level: UInt16
-    /// The commands that this program knows.
+    /// The commands that this version knows.
     let commands: KeyCommands
 
     var databases: [Database]
@@ -33,10 +33,10 @@ package struct Keyspace: Sendable {
     /// Keys that reads have used at this replica, until the owner tells the other replicas (see `takeUses`).
     var uses = UsedKeys()
 
-    /// The key whose use the current command has counted last (LFU): its database and its place.
+    /// The key whose use the current command has counted last (LFU): its database and its slot.
     var counted: (database: Int, slot: Int32) = (-1, -1)
 
-    /// The place of the last changed key. `touch` is usually called next, for the same key.
+    /// The slot of the last changed key. `touch` is usually called next, for the same key.
     private var lastChanged: Int32 = 0
     /// The memory in which the last small value was changed. The next change then needs no allocation.
     var spare = PackedBytes.unused
@@ -47,17 +47,17 @@ package struct Keyspace: Sendable {
     var removals: [UInt64]
     package static let removalBuckets = 4096
 
-    /// Which keys of the cluster are here. Not part of snapshots, because the cluster's configuration says it.
+    /// Which keys of the cluster are here. Not part of snapshots, because the cluster's configuration determines it.
     package var share = KeyShare()
     var scripts = ScriptCache()
     var functions = FunctionLibraries()
-    /// Nil until the first script comes.
+    /// Nil until the first script arrives.
     var engine: ScriptEngine?
 
     /// Rules for times to live, by the prefix of the key.
     package private(set) var categories = KeyCategories()
 
-    /// Commands of which more is to come.
+    /// Multi-part commands that are still incomplete.
     var parts = CommandParts()
     var waiters = Waiters()
     package var statistics = KeyspaceStatistics()
@@ -67,7 +67,7 @@ package struct Keyspace: Sendable {
     package var publications: [KeyPublication] = []
     /// What scripts tell the nodes of their clients. The caller empties the array.
     var notes: [ScriptNote] = []
-    /// The flushes of the current unit's scripts.
+    /// The flushes of the current batch's scripts.
     var scriptFlushes: [ScriptFlush] = []
     /// Replies to commands that had to wait. The caller empties the array.
     package var served: [ServedWaiter] = []
@@ -124,7 +124,7 @@ package struct Keyspace: Sendable {
         removals = Array(repeating: 0, count: Keyspace.removalBuckets)
     }
 
-    /// Counts begin anew if the categories are others than before.
+    /// Resets the counts if the categories have changed.
     mutating func setCategories(_ categories: KeyCategories) {
         guard self.categories != categories else { return }
         self.categories = categories
@@ -140,7 +140,7 @@ package struct Keyspace: Sendable {
 
     // MARK: Reading
 
-    /// Returns the place of a key, even if it is past its deadline.
+    /// Returns the slot of a key, even if it is past its deadline.
     func find(_ database: Int, _ key: [UInt8]) -> Int32? {
         databases.withUnsafeBufferPointer { ObjectTable.find(key, in: $0[database].objects) }
     }
@@ -149,7 +149,7 @@ package struct Keyspace: Sendable {
         databases.withUnsafeBufferPointer { ObjectTable.value(at: slot, in: $0[database].objects) }
     }
 
-    /// Returns the place of a live key.
+    /// Returns the slot of a live key.
     func slot(_ database: Int, _ key: [UInt8]) -> Int32? {
         guard let slot = find(database, key) else { return nil }
         let deadline = databases[database].objects[slot].expiresAt
@@ -177,7 +177,7 @@ package struct Keyspace: Sendable {
         return databases[database].value(at: slot)
     }
 
-    /// The same, but returns the place of the key.
+    /// The same, but returns the slot of the key.
     mutating func lookUpSlot(_ database: Int, _ key: [UInt8], touches: Bool = true) -> Int32? {
         if let slot = databases[database].liveSlot(key, at: now) {
             count(.hit, key)
@@ -199,7 +199,7 @@ package struct Keyspace: Sendable {
     // MARK: Writing
 
     /// Removes the key if it is past its deadline, or those of its fields that are. Every command that writes to a key
-    /// calls this first. Returns the key's place if it exists.
+    /// calls this first. Returns the key's slot if it exists.
     @discardableResult
     mutating func expireIfDue(_ database: Int, _ key: [UInt8]) -> Int32? {
         guard let (slot, isDue, areFieldsDue) = databases[database].find(key, at: now) else {
@@ -224,10 +224,10 @@ package struct Keyspace: Sendable {
         notify(.expired, "expired", database, key)
     }
 
-    /// Changes the container at `key` in place. If there is none and `creating` is true, it is made first.
+    /// Changes the container at `key` in place. If there is none and `creating` is true, it is created first.
     ///
     /// When the last element is removed, the key is removed too and `del` is notified, as in Redis. `body` notifies its
-    /// own events, and must not access the same key. Returns nil if the key is missing and was not made.
+    /// own events, and must not access the same key. Returns nil if the key is missing and was not created.
     mutating func modify<V: ContainerValue, R>(
         _: V.Type,
         _ call: Call,
@@ -291,7 +291,7 @@ package struct Keyspace: Sendable {
         _ change: ValueChange
     ) {
         var slot = known
-        // The key is at the same place, unless the command has removed other keys.
+        // The key is at the same slot, unless the command has removed other keys.
         if !databases[database].isTaken(at: slot) {
             guard let again = find(database, key) else {
                 preconditionFailure("a command's body removed the key that it holds")
@@ -371,8 +371,8 @@ package struct Keyspace: Sendable {
         return true
     }
 
-    /// Keeps a value that is about to go if it has so many parts that another thread should free them. There is a
-    /// bound, because a script may overwrite a large set with its union thousands of times within one entry.
+    /// Keeps a value that is being removed if it is large enough that another thread should free it. There is a bound,
+    /// because a script may overwrite a large set with its union thousands of times within one entry.
     private mutating func keepIfLarge(_ database: Int, at slot: Int32, bytes: Int) {
         guard bytes >= 1 << 20, garbage.bytes < 64 << 20 else { return }
         let value = value(database, at: slot)
@@ -541,7 +541,7 @@ package struct Keyspace: Sendable {
     }
 }
 
-/// How often keys were found, and how they ended.
+/// Counts of hits, misses, expirations and evictions.
 package struct KeyUseCounts: Equatable, Sendable {
     enum Event {
         case hit
@@ -584,7 +584,7 @@ package struct KeyspaceStatistics: Sendable {
 
     package init() {}
 
-    /// Sets all counts to zero, except for the changes: what is not saved yet stays so.
+    /// Resets all counts except `changes`, because unsaved changes stay unsaved.
     mutating func reset() {
         total = KeyUseCounts()
         categories = categories.map { _ in KeyUseCounts() }

@@ -51,7 +51,7 @@ package struct KeyspaceConfiguration: Equatable, Sendable {
         var isLRU: Bool { self == .volatileLRU || self == .allKeysLRU }
         /// True if the policy depends on how often keys are used.
         var isLFU: Bool { self == .volatileLFU || self == .allKeysLFU }
-        /// The feature level from which on there is such a policy.
+        /// The feature level that introduced this policy.
         package var level: UInt16 { isLFU ? 2 : 1 }
     }
 
@@ -74,7 +74,7 @@ extension KeyspaceConfiguration {
         var bounds: ClosedRange<Int64>
         /// Accepts units, such as `64mb`.
         var isMemory: Bool
-        /// The feature level from which on there is such a parameter.
+        /// The feature level that introduced this parameter.
         var level: UInt16
 
         init(
@@ -125,7 +125,7 @@ extension KeyspaceConfiguration {
     /// The names of these settings in `CONFIG`, in lower case. Old names are included, as in Redis.
     package static let names = names(level: .max)
 
-    /// Those that there are at a feature level.
+    /// The names available at a feature level.
     static func names(level: UInt16) -> [String] {
         [notificationsName, policyName]
             + parameters(level: level).flatMap { [$0.name] + ($0.oldName.map { [$0] } ?? []) }

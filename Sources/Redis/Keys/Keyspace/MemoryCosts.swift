@@ -3,24 +3,24 @@
 struct MemoryCosts: Sendable {
     /// The longest key and the longest string that need no allocation of their own (see `ValueChunk`).
     static let shortMax = 128
-    /// What an array takes besides its content: its header, what malloc adds, and a reference to it.
+    /// The overhead of an array: its header, what malloc adds, and a reference to it.
     static let allocation = 64
-    /// What a hash table takes besides its entries.
+    /// The fixed overhead of a hash table.
     static let table = 512
 
-    /// What every key takes, besides its name and value.
+    /// The overhead of each key, besides its name and value.
     let row: Int
-    /// What a name or a string takes besides its bytes.
+    /// The overhead of a name or a string.
     let shortText: Int
     let longText: Int
     private(set) var integer = 0
-    /// What a key's time to live takes, in its chunk and in the `ExpiryQueue`.
+    /// The cost of a key's time to live, in its chunk and in the `ExpiryQueue`.
     private(set) var deadline = 0
     private(set) var usesFootprints = false
 
-    /// Those of feature level 1, when each text had an array.
+    /// The costs at feature level 1, when each string had its own array.
     static let first = MemoryCosts(row: 96, shortText: 32, longText: 32)
-    /// Those of level 2, when each element of a container had one.
+    /// The costs at level 2, when each element of a container had its own array.
     static let second = MemoryCosts(row: 56, shortText: 0, longText: 40)
     static let current = MemoryCosts(
         row: 35,

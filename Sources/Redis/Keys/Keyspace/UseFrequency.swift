@@ -1,7 +1,7 @@
 import Primitives
 
-/// How often a key is used, as the LFU policies estimate it: a logarithmic count that chance raises, and that falls
-/// while the key is not used.
+/// How often a key is used, as the LFU policies estimate it: a logarithmic counter that is incremented
+/// probabilistically, and decays while the key is not used.
 ///
 /// It takes the place of the time that the LRU policies need, in the same 32 bits. Source of the rules:
 /// https://redis.io/docs/latest/develop/reference/eviction/ and Redis 7's evict.c.
@@ -10,12 +10,12 @@ struct UseFrequency: Equatable, Sendable {
     static let initialCount: UInt8 = 5
 
     var count: UInt8
-    /// The last use in minutes since 1970. The high bits are missing, so the time begins anew every eight years.
+    /// The last use in minutes since 1970. The high bits are missing, so the time wraps around every eight years.
     private var minute: UInt32
 
     private static let minuteMask: UInt32 = (1 << 22) - 1
-    /// Lower values are frequencies. All others are times in seconds that an LRU policy has left, because this second
-    /// was in 2004.
+    /// Lower values are frequencies. Higher ones are timestamps in seconds left by an LRU policy: as a time, this value
+    /// is in 2004.
     private static let firstTime: UInt32 = 1 << 30
 
     init(count: UInt8 = initialCount, now: Int64) {
@@ -50,7 +50,7 @@ struct UseFrequency: Equatable, Sendable {
         if random.below(excess * UInt64(configuration.lfuLogFactor) + 1) == 0 { raise() }
     }
 
-    /// Counts a use that chance has chosen already.
+    /// Increments the counter for a use that has already passed the random draw.
     mutating func raise() { if count < .max { count += 1 } }
 }
 

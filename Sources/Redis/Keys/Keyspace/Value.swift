@@ -16,7 +16,7 @@ package enum Value: Sendable {
     /// A command has taken the value out of the table, so that it can change it in place.
     case taken
 
-    /// Makes a string. A canonical integer is stored as `integer`.
+    /// Creates a string. A canonical integer is stored as `integer`.
     package init(string bytes: [UInt8]) {
         if let number = Decimal.integer(bytes) { self = .integer(number) } else { self = .string(bytes) }
     }
@@ -77,7 +77,7 @@ package struct Boxed<Content: Sendable>: @unchecked Sendable {
 /// A type that holds several elements. Its first element creates it, and, except for streams, removing the last one
 /// removes it.
 package protocol ContainerValue: Sendable {
-    /// Makes an empty container. `seed` is for its hash tables.
+    /// Creates an empty container. `seed` is for its hash tables.
     init(seed: UInt64)
     var isEmpty: Bool { get }
     /// True if an empty container stays (streams).
@@ -85,13 +85,13 @@ package protocol ContainerValue: Sendable {
 
     /// Returns nil if the bytes are those of another type.
     init?(_ packed: PackedBytes)
-    /// The container, if all of it is in one piece.
+    /// The container's bytes, if it is packed.
     var packedBytes: PackedBytes? { get }
     /// Returns the box of this type's large form, or nil if `value` holds something else.
     static func box(in value: Value) -> Boxed<Self>?
     static func value(of box: Boxed<Self>) -> Value
 
-    /// The estimated memory in bytes at feature levels 1 and 2, whose programs had an array for each element. Replicas
+    /// The estimated memory in bytes at feature levels 1 and 2, whose releases had an array for each element. Replicas
     /// evict by it, so it must never change. Cheap to compute.
     var byteEstimate: Int { get }
     /// The same from level 3 on, where it is close to what the container takes. It only depends on what `encode`

@@ -1,7 +1,7 @@
 import Primitives
 import RESP
 
-/// A file as Redis writes it (RDB), made of many reads. Source: rdb.c of Redis 7.0.
+/// Builds an RDB file from a series of reads. Source: rdb.c of Redis 7.0.
 package struct KeyExport {
     /// The feature level that all members need.
     package static let level: UInt16 = FeatureLevel.keyExport
@@ -23,7 +23,7 @@ package struct KeyExport {
 
     package init(partitions: [Int]) { self.partitions = partitions }
 
-    /// What has to be asked next, and where. Nil at the end.
+    /// The next request and its partition. Nil at the end.
     package var question: (partition: Int, batch: [UInt8])? {
         guard database < Keyspace.databaseCount, !partitions.isEmpty else { return nil }
         var batch = KeyBatch(kind: .commands)
@@ -80,8 +80,8 @@ package struct KeyExport {
 }
 
 extension Keyspace {
-    /// `.export place` returns the place for the next call, or 0 at the end, and about a megabyte of keys as they are
-    /// in Redis's files. A key that exists all the time is returned once: Redis loads no file that has a key twice.
+    /// `.export position` returns the position for the next call, or 0 at the end, and about a megabyte of keys as they
+    /// are in Redis's files. A key that exists all the time is returned once: Redis loads no file that has a key twice.
     func exportRows(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         guard var place = Decimal.unsigned(call[1]) else { throw .syntax }
         let objects = databases[call.database].objects
@@ -89,7 +89,7 @@ extension Keyspace {
         repeat {
             let from = place
             place = objects.scan(from, 1) { slot in
-                // The table may have shrunk, and a bucket then begins before the place where the last call ended.
+                // The table may have shrunk, and a bucket then begins before the position where the last call ended.
                 guard objects.scanPlace(of: slot) >= from, isLive(call.database, slot) else { return }
                 KeyExport.append(
                     objects.key(at: slot),

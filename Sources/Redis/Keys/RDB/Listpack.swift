@@ -1,11 +1,11 @@
-/// A short sequence of strings in one piece of memory. It has the job and the name of Redis's listpack, but another
-/// layout: the bytes of all elements, and behind them their lengths.
+/// A short sequence of strings in a single buffer. It has the job and the name of Redis's listpack, but another layout:
+/// the bytes of all elements, followed by their lengths.
 ///
 /// With the lengths together, a search does not wait for one element in order to find the next, and a walk may begin at
 /// either end. A length takes one byte, or eight once there has been an element of more than 255 bytes.
 struct Listpack: Sendable {
     private(set) var bytes: PackedBytes
-    /// A copy of the count in the header, with which a long list finds a place without a look into each of its nodes.
+    /// A copy of the count in the header, with which a long list finds a position without reading each of its nodes.
     private var knownCount: UInt32
 
     static var unused: Listpack { Listpack(bytes: .unused, knownCount: 0) }
@@ -68,7 +68,7 @@ struct Listpack: Sendable {
             return next(index, &offset)
         }
 
-        /// Returns the element that begins at `offset`, and moves `offset` behind it.
+        /// Returns the element that begins at `offset`, and moves `offset` past it.
         @inline(__always)
         func next(_ index: Int, _ offset: inout Int) -> BorrowedBytes {
             let length = length(index)
@@ -84,7 +84,7 @@ struct Listpack: Sendable {
             return BorrowedBytes(start: content.baseAddress.unsafelyUnwrapped + offset, count: length)
         }
 
-        /// Returns the index of the first element with these bytes. With `inPairs`, every second one is passed over.
+        /// Returns the index of the first element with these bytes. With `inPairs`, every second one is skipped.
         @inline(__always)
         func find(_ wanted: BorrowedBytes, inPairs: Bool = false) -> Int? {
             var (index, offset) = (0, 0)
@@ -134,7 +134,7 @@ struct Listpack: Sendable {
         }
     }
 
-    // MARK: Change
+    // MARK: Mutation
 
     mutating func append(_ element: BorrowedBytes) { replace(count..<count, with: element) }
     mutating func remove(_ range: Range<Int>) { replace(range, with: nil) }
@@ -155,7 +155,7 @@ struct Listpack: Sendable {
         let growth = shift + (added - range.count) * width
         knownCount = UInt32(count + added - range.count)
         bytes.change(growth: growth, count: count) { bytes in
-            // Two parts move: what is between the old elements and their lengths, and what is behind those.
+            // Two parts move: what is between the old elements and their lengths, and what is after those.
             if shift <= 0 { bytes.move(begin + size..<lengths, by: shift) }
             bytes.move(lengths + range.count * width..<end, by: growth)
             if shift > 0 { bytes.move(begin + size..<lengths, by: shift) }

@@ -10,7 +10,7 @@ package enum RedisDump {
     /// level 2 on.
     private static let deadlinesVersion: UInt16 = 12
 
-    /// The size of the version and the checksum behind a value.
+    /// The size of the version and the checksum after a value.
     package static let footer = 10
 
     private static let badData = CommandError.message("ERR Bad data format")
@@ -35,7 +35,7 @@ package enum RedisDump {
         payload.write(payload.bytes.withUnsafeBytes { CRC64.extend(0, $0) })
     }
 
-    /// Makes a payload for RESTORE from a value as it is in a file of Redis.
+    /// Creates a payload for RESTORE from a value as it is in a file of Redis.
     package static func payload(_ type: UInt8, _ content: ArraySlice<UInt8>) -> [UInt8] {
         var payload = ByteWriter(capacity: content.count + 1 + footer)
         payload.write(type)
@@ -195,7 +195,7 @@ struct RDBWriter {
 /// the limit.
 package struct RDBReader {
     private let bytes: ArraySlice<UInt8>
-    /// Moves instead of the slice, because every new slice would count references.
+    /// Moves instead of the slice, because every new slice would cost a retain.
     private var position: Int
     let limit: Int
 
@@ -216,7 +216,7 @@ package struct RDBReader {
         return bytes[position]
     }
 
-    /// Passes over bytes, and returns where they begin.
+    /// Skips bytes, and returns where they begin.
     private mutating func pass(_ count: Int) -> Int? {
         guard count >= 0, count <= self.count else { return nil }
         defer { position += count }
@@ -283,8 +283,8 @@ package struct RDBReader {
         }
     }
 
-    /// Unpacks LZF. A control byte below 32 is followed by that many bytes and one more. Other control bytes repeat
-    /// earlier output. Source: http://oldhome.schmorp.de/marc/liblzf.html
+    /// Decompresses LZF. A control byte below 32 is followed by that many bytes and one more. Other control bytes
+    /// repeat earlier output. Source: http://oldhome.schmorp.de/marc/liblzf.html
     private static func unpacked(_ packed: ArraySlice<UInt8>, _ count: Int) -> [UInt8]? {
         // Three bytes become 264 at most.
         guard count <= packed.count * 88 else { return nil }
@@ -508,8 +508,8 @@ package struct RDBReader {
 
 /// The CRC-64 of Jones, reflected, as in Redis. Source: crc64.c of Redis.
 package enum CRC64 {
-    /// Sixteen tables of 256 numbers, with which sixteen bytes are taken at once. Table *n* has the checksums of a byte
-    /// that *n* zeros follow.
+    /// Sixteen tables of 256 entries, for slicing-by-16. Table *n* holds the checksum of each byte followed by *n*
+    /// zeros.
     private static let tables: [UInt64] = {
         var all = (0..<256).map { byte -> UInt64 in
             var value = UInt64(byte)
@@ -522,12 +522,12 @@ package enum CRC64 {
 
     static func checksum(_ bytes: ArraySlice<UInt8>) -> UInt64 { bytes.withUnsafeBytes { extend(0, $0) } }
 
-    /// Returns the checksum of everything so far, of which `value` is the checksum, and `bytes`.
+    /// Extends the checksum `value` with `bytes`.
     package static func extend(_ value: UInt64, _ bytes: UnsafeRawBufferPointer) -> UInt64 {
         var value = value
         var position = 0
         tables.withUnsafeBufferPointer { tables in
-            /// Returns the checksum of eight bytes that `zeros` zeros follow.
+            /// Returns the checksum of eight bytes followed by `zeros` zero bytes.
             @inline(__always) func checksum(_ word: UInt64, zeros: Int) -> UInt64 {
                 var sum: UInt64 = 0
                 for step in 0..<8 { sum ^= tables[(zeros + 7 - step) * 256 + Int(word >> UInt64(8 * step) & 0xff)] }

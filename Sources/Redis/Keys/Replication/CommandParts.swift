@@ -2,7 +2,7 @@ import Primitives
 import RESP
 
 /// Commands that are too long for one entry of the log. A server sends their arguments in parts, which wait here, and
-/// then says that the command shall run. Until then, it has changed nothing.
+/// then asks to run the command. Until then, it has changed nothing.
 struct CommandParts: Sendable {
     private struct Row {
         var bytes: [UInt8]
@@ -12,7 +12,7 @@ struct CommandParts: Sendable {
 
     /// A server that is gone leaves its parts behind. They are removed after this time, in milliseconds.
     static let timeout: Int64 = 60_000
-    /// All commands together.
+    /// The limit for all commands together.
     static let bytesMax = 1 << 30
 
     /// By the relay and its ticket.
@@ -22,7 +22,7 @@ struct CommandParts: Sendable {
     var isEmpty: Bool { rows.isEmpty }
 
     /// Adds a part that begins at `offset`. Returns false if a part before it is missing, which the log may have lost
-    /// together with an owner, or if there is no room.
+    /// together with an owner, or if there is no space.
     mutating func append(_ part: [UInt8], at offset: Int, to id: WaiterID, _ now: Int64) -> Bool {
         guard offset == rows[id]?.bytes.count ?? 0, byteCount + part.count <= CommandParts.bytesMax else {
             return false

@@ -1,9 +1,9 @@
 import Primitives
 
-/// What a relay sends to a key partition at once: commands that one connection has sent one after the other.
+/// What a relay sends to a key partition in one request: commands that one connection has sent one after the other.
 ///
-/// A unit that writes goes through the log as a whole, behind earlier units of the same connection. The owner answers
-/// read-only units directly.
+/// A batch that writes goes through the log as a whole, after earlier batches of the same connection. The owner answers
+/// read-only batches directly.
 ///
 /// Bytes: kind u8, then by kind:
 ///
@@ -25,7 +25,7 @@ package struct KeyBatch: Equatable, Sendable {
         case cancel = 4
         /// Ends the wait of a ticket (CLIENT UNBLOCK), with an error or like a timeout. Answered by `:1` or `:0`.
         case unblock = 5
-        /// The first unit of a relay. It names the node and the shard that the relay serves, so that earlier relays of
+        /// The first batch of a relay. It names the node and the shard that the relay serves, so that earlier relays of
         /// that shard are forgotten.
         case hello = 6
         /// Asks how many replicas besides the owner have everything (WAIT). The owner's broker answers `:n`. Read-only.
@@ -34,7 +34,7 @@ package struct KeyBatch: Equatable, Sendable {
         /// replica can take it. Sent in the same way as a read.
         case handOver = 8
         /// Asks the owner for a part of replies that are too long for one message between nodes. The tickets are 1 for
-        /// a read or 0, the number of the read or of the unit in the log, and the offset of the part. Answered by the
+        /// a read or 0, the number of the read or of the batch in the log, and the offset of the part. Answered by the
         /// bytes of the part. Without an offset, the owner may forget the replies. Since feature level 2. Since level
         /// 3, a fourth ticket asks for a smaller part, followed by the length of all replies in 8 bytes, little-endian.
         case part = 9
@@ -68,8 +68,8 @@ package struct KeyBatch: Equatable, Sendable {
         }
     }
 
-    /// The maximum size of a unit in bytes. A log entry and a frame between nodes have room for such a unit and others.
-    /// A longer unit would block everything behind it.
+    /// The maximum size of a batch in bytes. A log entry and a frame between nodes have space for such a batch and
+    /// others. A longer batch would block everything behind it.
     package static let byteLimit = (6 << 20) + (64 << 10)
 
     package var kind: Kind
@@ -106,7 +106,7 @@ package struct KeyBatch: Equatable, Sendable {
         }
     }
 
-    /// The keys that the commands name, as often as they do.
+    /// The keys that the commands name, including duplicates.
     package var namedKeys: [[UInt8]] {
         let records = KeyCommands.all.records
         return calls.map(ScriptCaller.plain).flatMap { arguments -> [[UInt8]] in
@@ -117,7 +117,7 @@ package struct KeyBatch: Equatable, Sendable {
         }
     }
 
-    /// True if an encoded unit has a command that may need more memory.
+    /// True if an encoded batch has a command that may need more memory.
     package static func takesMemory(_ bytes: ArraySlice<UInt8>) -> Bool {
         guard let batch = bytes.withUnsafeBytes({ try? KeyBatch(decoding: $0) }) else { return false }
         return batch.calls.contains { arguments in
@@ -128,7 +128,7 @@ package struct KeyBatch: Equatable, Sendable {
         }
     }
 
-    /// The feature level from which on replicas know all of the commands.
+    /// The feature level from which replicas know all of the commands.
     package var level: UInt16 { calls.map { KeyCommands.all.level(of: $0) }.max() ?? 1 }
 
     // MARK: Bytes
@@ -194,7 +194,7 @@ package struct KeyBatch: Equatable, Sendable {
     package init(decoding bytes: UnsafeRawBufferPointer) throws(DecodeError) {
         var reader = ByteReader(bytes)
         let tag = try reader.readByte()
-        guard let kind = Kind(rawValue: tag) else { throw .unknown(field: "key unit", value: UInt64(tag)) }
+        guard let kind = Kind(rawValue: tag) else { throw .unknown(field: "key batch", value: UInt64(tag)) }
         self.kind = kind
         switch kind {
         case .commands:
@@ -218,10 +218,10 @@ package struct KeyBatch: Equatable, Sendable {
         try reader.expectEnd()
     }
 
-    /// Reads the flags and the ticket of a `.commands` unit. Its items follow.
+    /// Reads the flags and the ticket of a `.commands` batch. Its items follow.
     static func readHead(_ reader: inout ByteReader) throws(DecodeError) -> (isRESP3: Bool, ticket: UInt64) {
         let flags = try reader.readByte()
-        guard flags & ~1 == 0 else { throw .unknown(field: "key unit flags", value: UInt64(flags)) }
+        guard flags & ~1 == 0 else { throw .unknown(field: "key batch flags", value: UInt64(flags)) }
         return (flags & 1 != 0, try reader.readVarint())
     }
 
@@ -240,7 +240,7 @@ package struct KeyBatch: Equatable, Sendable {
 
     static func readTag(_ reader: inout ByteReader) throws(DecodeError) -> ItemTag {
         let byte = try reader.readByte()
-        guard let tag = ItemTag(rawValue: byte) else { throw .unknown(field: "key unit item", value: UInt64(byte)) }
+        guard let tag = ItemTag(rawValue: byte) else { throw .unknown(field: "key batch item", value: UInt64(byte)) }
         return tag
     }
 
@@ -288,7 +288,7 @@ package struct KeyBatch: Equatable, Sendable {
     }
 }
 
-/// Writes a `.commands` unit directly from the memory of the arguments, without intermediate arrays.
+/// Writes a `.commands` batch directly from the memory of the arguments, without intermediate arrays.
 package struct KeyBatchWriter {
     package private(set) var writer = ByteWriter()
     package private(set) var count = 0
@@ -320,14 +320,14 @@ package struct KeyBatchWriter {
     }
 }
 
-/// The result of a unit.
+/// The result of a batch.
 package enum KeyOutcome: Equatable, Sendable, StreamOutcome {
     /// The replies, one after the other.
     case replied([UInt8])
     /// The replies to all commands except the last, which waits. The reply to it follows by its ticket.
     case waits([UInt8])
-    /// The unit was executed, but its replies are too long for this way. The owner may still have them (see
-    /// `KeyBatch.Kind.part`). If the unit was sent again after a failover, they are lost.
+    /// The batch was executed, but its replies are too long to return inline. The owner may still have them (see
+    /// `KeyBatch.Kind.part`). If the batch was sent again after a failover, they are lost.
     case unknown
 
     /// The maximum size in bytes of replies that replicas keep until the relay has them.

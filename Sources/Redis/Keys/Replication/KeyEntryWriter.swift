@@ -12,7 +12,7 @@ package struct KeyEntryWriter {
     package private(set) var count = 0
 
     enum Tag: UInt8 {
-        /// A unit of a relay.
+        /// A batch of a relay.
         case batch = 1
         /// The partition's first command, with the seed of its hash tables.
         case begin = 2
@@ -45,7 +45,7 @@ package struct KeyEntryWriter {
     package var bytes: [UInt8] { writer.bytes }
     package var byteCount: Int { writer.count }
 
-    /// Adds the unit with number `sequence` of the relay's stream. The relay has seen the results of all units below
+    /// Adds the batch with number `sequence` of the relay's stream. The relay has seen the results of all batches below
     /// `acknowledgedBelow`.
     package mutating func batch(
         relay: RelayID,
@@ -119,13 +119,13 @@ extension KeyEntryWriter {
         entry.replaceSubrange(1..<end, with: writer.bytes)
     }
 
-    /// Cuts an entry at the end of a unit. Returns the rest as an entry whose time is still to be set.
+    /// Cuts an entry at the end of a batch. Returns the rest as an entry whose time is still to be set.
     package static func split(_ entry: inout [UInt8], at length: Int, chance: UInt64) -> [UInt8] {
         defer { entry = Array(entry[..<length]) }
         return KeyEntryWriter(timestamp: 0, chance: chance).bytes + entry[length...]
     }
 
-    /// Visits the units of an entry, each with the position of its end.
+    /// Visits the batches of an entry, each with the position of its end.
     static func forEachBatch(
         in entry: UnsafeRawBufferPointer,
         _ visit: (UnsafeRawBufferPointer, _ end: Int) -> Void

@@ -5,8 +5,8 @@ extension KeyPartition {
 
     /// Encodes the state that the log up to `applied` has produced. Equal states have equal bytes.
     package func encodeSnapshot() -> [UInt8] {
-        // Room for all keys. An array that grows to this size is copied again and again, while the kernel takes away
-        // and gives memory that the event loops wait for.
+        // Reserves space for all keys. Growing to this size would copy the array repeatedly, and the kernel's mapping
+        // and unmapping of memory would stall the event loops.
         var writer = ByteWriter(capacity: 1 << 16 + keyspace.keyBytes)
         encode(into: &writer) { _ in }
         return writer.bytes

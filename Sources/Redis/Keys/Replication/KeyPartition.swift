@@ -5,8 +5,8 @@ import RESP
 /// that use it.
 ///
 /// Everything that changes the state is in the log, including the owner's time and random seed. Therefore replicas that
-/// have applied the same entries are equal to the byte, and a unit that is sent again after a failover gets the same
-/// answer as the first time.
+/// have applied the same entries are identical, and a batch that is sent again after a failover gets the same answer as
+/// the first time.
 package struct KeyPartition: Sendable {
     /// The number of keys that one log command may expire. If more are due at once, several commands share the work.
     static let expireLimit = 1000
@@ -27,7 +27,7 @@ package struct KeyPartition: Sendable {
     private var arguments: [[UInt8]] = []
     /// The memory in which replies are written.
     private var replyMemory: [UInt8] = []
-    /// True if there are more keys past their deadlines, so that the next command is due at once.
+    /// True if there are more keys past their deadlines, so that the next command is due immediately.
     package internal(set) var hasMoreDue = false
     /// The memory limit of cluster.toml when an owner last put it into the log. CONFIG SET may have changed the limit
     /// since.
@@ -47,14 +47,14 @@ package struct KeyPartition: Sendable {
 
     /// An effect of an applied entry, which the owner reports.
     package enum Effect: Sendable {
-        /// The outcome of a unit is known.
+        /// The outcome of a batch is known.
         case decided(relay: RelayID, sequence: UInt64, KeyOutcome)
         /// A wait ended.
         case served(RelayID, ticket: UInt64, reply: [UInt8])
         case notified(KeyNotification)
         /// A script has published a message.
         case published(KeyPublication)
-        /// Comes right after the outcome of the unit whose scripts have done this.
+        /// Comes right after the outcome of the batch whose scripts have done this.
         case flushed([ScriptFlush])
     }
 
@@ -63,7 +63,7 @@ package struct KeyPartition: Sendable {
         /// The reply follows.
         case served = 0
         case waits = 1
-        /// No connection waits by this ticket. The wait was given up together with its relay.
+        /// No connection is waiting with this ticket. The wait was dropped together with its relay.
         case unknown = 2
     }
 
@@ -112,7 +112,7 @@ package struct KeyPartition: Sendable {
         var reader = ByteReader(raw)
         let version = try reader.readByte()
         guard version == KeyEntryWriter.version else {
-            throw .unknown(field: "key batch version", value: UInt64(version))
+            throw .unknown(field: "key entry version", value: UInt64(version))
         }
         now = max(now, try reader.readVarint())
         keyspace.now = Int64(clamping: now)
@@ -125,7 +125,7 @@ package struct KeyPartition: Sendable {
             switch KeyEntryWriter.Tag(rawValue: tag) {
             case .batch:
                 let (relay, sequence, seen) = try KeyPartition.readBatchHead(&reader)
-                let count = try reader.readCount(limit: reader.remaining, "key unit")
+                let count = try reader.readCount(limit: reader.remaining, "key batch")
                 try applyBatch(relay, sequence, seen, try reader.readRaw(count: count), &effects)
             case .begin:
                 let first = try reader.read(UInt64.self)
@@ -157,21 +157,21 @@ package struct KeyPartition: Sendable {
                 keyspace.configuration.maxMemoryPolicy = memoryLimit.policy
             case .categories: keyspace.setCategories(try KeyCategories(from: &reader))
             case .level: keyspace.raise(to: try Keyspace.readLevel(&reader, keyspace.commands))
-            case nil: throw .unknown(field: "key batch command", value: UInt64(tag))
+            case nil: throw .unknown(field: "key entry command", value: UInt64(tag))
             }
             keyspace.serveWaiters()
             collect(&effects)
         }
     }
 
-    /// Prefetches the memory that the next units will look up. Returns the position where it stopped.
+    /// Prefetches the memory that the next batches will look up. Returns the position where it stopped.
     private func prefetch(from place: ByteReader, _ probes: inout KeyProbes) -> Int {
         guard isWorthProbing else { return .max }
         var reader = place
         do throws(DecodeError) {
             while !reader.isAtEnd, !probes.isFull, try reader.readByte() == KeyEntryWriter.Tag.batch.rawValue {
                 _ = try KeyPartition.readBatchHead(&reader)
-                note(try reader.readRaw(count: try reader.readCount(limit: .max, "key unit")), in: &probes)
+                note(try reader.readRaw(count: try reader.readCount(limit: .max, "key batch")), in: &probes)
             }
         } catch {}
         prefetch(&probes)
@@ -213,8 +213,8 @@ package struct KeyPartition: Sendable {
             if let first { effects.append(.decided(relay: relay, sequence: sequence, first)) }
             return
         case .outOfOrder:
-            // Units are missing: the former owner answered them before a majority had them, and died. The relay has
-            // seen the answers, so the stream continues behind them.
+            // Batches are missing: the former owner answered them before a quorum had them, and died. The relay has
+            // seen the answers, so the stream continues after them.
             guard relays.skip(relay, to: seen), sequence == seen else { return }
         }
         let outcome = try perform(batch, relay)
@@ -299,7 +299,7 @@ package struct KeyPartition: Sendable {
 
     // MARK: Commands
 
-    /// Runs the items of a `.commands` unit one by one, while it decodes them. Without a relay, no command can wait.
+    /// Runs the items of a `.commands` batch one by one, while it decodes them. Without a relay, no command can wait.
     private mutating func run(
         _ bytes: UnsafeRawBufferPointer,
         _ relay: RelayID?
@@ -380,7 +380,7 @@ package struct KeyPartition: Sendable {
 
     // MARK: Reading
 
-    /// Answers a read-only unit at the owner's time, without the log. Side effects, such as the counts of hits and
+    /// Answers a read-only batch at the owner's time, without the log. Side effects, such as the counts of hits and
     /// misses, only exist at the owner.
     package mutating func read(
         _ bytes: UnsafeRawBufferPointer,

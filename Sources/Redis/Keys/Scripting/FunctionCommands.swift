@@ -293,7 +293,7 @@ extension Keyspace {
 }
 
 extension RedisDump {
-    /// What stands before each library (`RDB_OPCODE_FUNCTION2`).
+    /// The opcode that precedes each library (`RDB_OPCODE_FUNCTION2`).
     private static let libraryMark: UInt8 = 245
 
     static func encode(libraries: [[UInt8]]) -> [UInt8] {

@@ -3,7 +3,7 @@ import Primitives
 
 /// Functions that clients have loaded and call by name. This is replicated state.
 struct FunctionLibraries: Sendable {
-    /// Of all libraries together.
+    /// The size limit for all libraries together.
     static let bytesMax = 16 << 20
 
     struct Function: Equatable, Sendable {
@@ -14,7 +14,7 @@ struct FunctionLibraries: Sendable {
 
     struct Library: Sendable {
         var name: [UInt8]
-        /// With the first line.
+        /// Includes the shebang line.
         var source: [UInt8]
         /// Sorted by name.
         var functions: [Function]
@@ -135,7 +135,7 @@ extension FunctionLibraries {
     static let nameRule =
         "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long"
 
-    /// Holds for functions as well.
+    /// Whether this is a valid name for a library or a function.
     static func isName(_ name: [UInt8]) -> Bool {
         !name.isEmpty
             && name.allSatisfy { byte in

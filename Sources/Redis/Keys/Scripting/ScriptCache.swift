@@ -2,20 +2,21 @@ import Primitives
 
 /// The scripts that EVALSHA finds, and the clock that scripts see. This is replicated state.
 ///
-/// Clients expect to lose scripts: after `NOSCRIPT` they send the whole text. Those that came by EVAL are therefore
-/// forgotten again, the least recently used first. Those that came by SCRIPT LOAD stay until SCRIPT FLUSH, as in Redis.
+/// Clients expect to lose scripts: after `NOSCRIPT` they send the full source. Those that were added by EVAL are
+/// therefore evicted, the least recently used first. Those that were added by SCRIPT LOAD stay until SCRIPT FLUSH, as
+/// in Redis.
 struct ScriptCache: Sendable {
-    /// As in Redis 7.4.
+    /// The maximum number of scripts cached by EVAL, as in Redis 7.4.
     static let passingMax = 500
-    /// Of all scripts together.
+    /// The size limit for all scripts together.
     static let bytesMax = 16 << 20
 
-    /// The memory of a script, with something for its row, so that small ones are bounded as well.
+    /// A script's size plus a fixed overhead, so that the number of small scripts is bounded too.
     private static func cost(_ source: [UInt8]) -> Int { source.count + 1024 }
 
     private struct Row: Sendable {
         var source: [UInt8]
-        /// True if it came by SCRIPT LOAD.
+        /// True if it was added by SCRIPT LOAD.
         var isLoaded: Bool
         /// Larger than that of all rows that were used earlier.
         var lastUse: UInt64
@@ -30,7 +31,7 @@ struct ScriptCache: Sendable {
     private var lastTime: Int64 = 0
 
     var count: Int { rows.count }
-    /// True if no script has left anything here. Snapshots then do without it.
+    /// True if no script has left anything here. Snapshots then omit it.
     var isUntouched: Bool { rows.isEmpty && lastTime == 0 }
 
     func contains(_ digest: SHA1) -> Bool { rows[digest] != nil }
@@ -43,7 +44,7 @@ struct ScriptCache: Sendable {
         return rows[digest]?.source
     }
 
-    /// Adds a script. Returns false if there is no room for it.
+    /// Adds a script. Returns false if there is no space for it.
     @discardableResult
     mutating func add(_ digest: SHA1, _ source: [UInt8], isLoaded: Bool) -> Bool {
         uses += 1
@@ -82,8 +83,8 @@ struct ScriptCache: Sendable {
 
     // MARK: Time
 
-    /// Returns the time for one run, in microseconds. `now` has milliseconds. No two runs of the log get the same time,
-    /// because rate limiters use it as the name of an event.
+    /// Returns the time for one run, in microseconds. `now` is in milliseconds. No two logged runs get the same time,
+    /// because rate limiters use it as a unique event id.
     mutating func time(_ now: Int64, isReading: Bool) -> Int64 {
         let time = now.multipliedReportingOverflow(by: 1000)
         let wanted = time.overflow ? Int64.max - 1 : time.partialValue

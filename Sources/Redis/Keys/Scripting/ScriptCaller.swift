@@ -10,7 +10,7 @@ package struct ScriptCaller: Sendable {
 
     private let selectors: [AccessSelector]
 
-    /// Returns a call as a call for a user with these selectors.
+    /// Wraps a call so that it runs with the permissions of these selectors.
     package static func limiting(_ arguments: [[UInt8]], to selectors: [[UInt8]]) -> [[UInt8]] {
         [command, Decimal.bytes(of: Int64(selectors.count))] + selectors + arguments
     }
@@ -18,7 +18,7 @@ package struct ScriptCaller: Sendable {
     /// The hidden command that asks for the calls of a script: `.tell command [argument …]`.
     private static let telling = Array(".tell".utf8)
 
-    /// Returns a call whose script tells what it calls. Since feature level 3.
+    /// Wraps a call so that its script reports the commands it runs. Since feature level 3.
     package static func telling(_ arguments: [[UInt8]]) -> [[UInt8]] { [telling] + arguments }
 
     /// Returns a call without what `limiting`, `telling` and `ChannelLimits` have added.
@@ -100,7 +100,7 @@ extension Keyspace {
         execute(inner, &reply)
     }
 
-    /// Runs the command behind the rules, which apply to the calls of its script.
+    /// Runs the command that follows the rules, which apply to the calls of its script.
     mutating func runLimited(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         guard let count = Decimal.integer(call[1]), count > 0, count < call.count - 2 else { throw .syntax }
         let command = 2 + Int(count)

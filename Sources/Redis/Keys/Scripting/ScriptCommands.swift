@@ -166,7 +166,7 @@ enum ScriptCommands {
 }
 
 extension Keyspace {
-    /// The interpreter is made when the first script comes.
+    /// Creates the interpreter on first use.
     mutating func scriptEngine() -> ScriptEngine {
         if let engine { return engine }
         let made = ScriptEngine()
@@ -220,7 +220,7 @@ extension Keyspace {
 
     private static let noScript = CommandError.message("NOSCRIPT No matching script. Please use EVAL.")
 
-    /// What a script or a function says about itself is checked before it runs.
+    /// Checks the flags that a script or function declares, before it runs.
     func check(_ flags: ScriptFlags, isReadOnly: Bool) throws(CommandError) {
         if isReadOnly, !flags.contains(.noWrites) {
             throw .message("ERR Can not execute a script with write flag using *_ro command.")
@@ -228,7 +228,8 @@ extension Keyspace {
         if isOutOfMemory, flags.isDisjoint(with: [.noWrites, .allowOOM]) { throw .message(Keyspace.outOfMemory) }
     }
 
-    /// Runs `body`, which starts the interpreter, and writes the result or the error. `place` is what errors name.
+    /// Runs `body`, which starts the interpreter, and writes the result or the error. `place` identifies the script in
+    /// error messages.
     mutating func run(
         _ engine: ScriptEngine,
         _ database: Int,

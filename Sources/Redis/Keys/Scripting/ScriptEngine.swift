@@ -1,16 +1,16 @@
 import Lua
 import Primitives
 
-/// What a keyspace runs scripts with: an interpreter and the compiled scripts. Nothing of it is replicated state, and
-/// clients cannot see what is in it.
+/// A keyspace's Lua interpreter and compiled scripts. None of it is replicated state, and clients cannot see what is in
+/// it.
 ///
-/// Copies of a keyspace share it. Only one of them may run or judge scripts at a time; the copies that other threads
+/// Copies of a keyspace share it. Only one of them may run or estimate scripts at a time; the copies that other threads
 /// encode as snapshots run none.
 final class ScriptEngine: @unchecked Sendable {
-    /// What one script may use. So many instructions take about a second if most are for commands, and else less.
-    /// A script that adds or removes a job of a queue needs some thousands.
+    /// The limits for one script. This many instructions take about a second if most are spent on commands, and less
+    /// otherwise. A script that adds or removes a job in a queue needs a few thousand.
     static let limits = LuaLimits(instructions: 100_000_000, bytes: 128 << 20, depth: 16_000)
-    /// Of compiled scripts. Beyond it, all are compiled again when they are needed.
+    /// The size limit for compiled scripts. Above it, all are dropped and recompiled on demand.
     private static let compiledBytesMax = 64 << 20
 
     /// Running the code of a library only registers its functions.
@@ -20,15 +20,15 @@ final class ScriptEngine: @unchecked Sendable {
     private static let functionEnvironment = LuaEnvironment(ScriptLibrary.modules + [ScriptLibrary.registration])
 
     let interpreter = LuaInterpreter(ScriptEngine.environment)
-    /// Functions have one more function to call, which scripts must not see.
+    /// A separate interpreter, because libraries get `redis.register_function`, which scripts must not see.
     private lazy var functionInterpreter = LuaInterpreter(ScriptEngine.functionEnvironment)
     /// The run in progress, to which the functions of `ScriptLibrary` belong.
     let run = UnsafeMutablePointer<ScriptRun>.allocate(capacity: 1)
     private var compiled: [SHA1: CompiledScript] = [:]
     private var compiledBytes = 0
-    /// The last one that was asked for by its text. It saves the digest when clients repeat the same EVAL.
+    /// The script last requested by its source. Avoids hashing it when clients repeat the same EVAL.
     private var last: CompiledScript?
-    /// Limits what scripts may call. Nil: nothing does.
+    /// Limits what scripts may call. Nil means unrestricted.
     var caller: ScriptCaller?
     /// True if scripts note what they call.
     var tellsCalls = false

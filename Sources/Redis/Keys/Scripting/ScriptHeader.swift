@@ -1,4 +1,4 @@
-/// What a script or a function says about itself.
+/// The flags that a script or function declares.
 ///
 /// Source: https://redis.io/docs/latest/develop/programmability/lua-api/#script-flags
 struct ScriptFlags: OptionSet, Sendable {
@@ -7,7 +7,7 @@ struct ScriptFlags: OptionSet, Sendable {
     static let noWrites = ScriptFlags(rawValue: 1 << 0)
     /// It may write while the keys take more memory than `maxmemory`.
     static let allowOOM = ScriptFlags(rawValue: 1 << 1)
-    // The others change nothing: all data is up to date everywhere, and the shim has checked the slots.
+    // The other flags have no effect: all data is up to date everywhere, and the RESP server has checked the slots.
 
     /// In the order of their bits.
     private static let names = ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"]
@@ -31,7 +31,7 @@ struct ScriptFlags: OptionSet, Sendable {
 struct ScriptHeader: Sendable {
     /// Nil for a script without such a line. Only the commands that it calls are then checked.
     private(set) var flags: ScriptFlags?
-    /// The length of the line without its end, which stays, so that the other lines keep their numbers.
+    /// The length of the line without its newline, which is kept so that line numbers do not change.
     private(set) var length = 0
 
     init(_ source: [UInt8]) throws(CommandError) {

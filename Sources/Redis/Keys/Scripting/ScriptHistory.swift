@@ -19,19 +19,19 @@ struct ScriptHistory {
     private struct Record {
         /// The largest input with which the script was quick.
         var quick = Input()
-        /// The quick runs that it still owes after a slow one that its input did not explain.
+        /// How many more quick runs it needs to count as quick, after a slow run that its input did not explain.
         var owed = 0
-        /// What it owes after such a run. It doubles whenever one comes as a surprise.
+        /// The value of `owed` after such a run. It doubles with each slow run that was not predicted.
         var probation = 1
     }
 
-    /// Visiting so many elements takes a few milliseconds.
+    /// Visiting this many elements takes a few milliseconds.
     private static let slowEffort = 20_000
     /// A run on another thread copies a part of each large value that it changes, so probation is not free.
     private static let probationMax = 32
     private static let scriptsMax = 4096
     private static let loopWords = words("for while repeat function 'keys' 'KEYS' \"keys\" \"KEYS\"")
-    /// Signs of commands that visit a whole value.
+    /// Substrings that suggest commands that visit a whole value.
     private static let bulkWords = words("members getall hkeys hvals union inter diff sort -1")
 
     /// By the checksum of the script.
@@ -45,8 +45,8 @@ struct ScriptHistory {
         words.contains { word in text.indices.contains { text[$0] == word[0] && text[$0...].starts(with: word) } }
     }
 
-    /// A script that has not run yet counts as slow, unless its text shows nothing that could be. Some programs send
-    /// another text with each call.
+    /// A script that has not run yet counts as slow, unless its text shows nothing that could be. Some clients send a
+    /// different script with each call.
     func isSlow(_ script: [UInt8], _ input: Input) -> Bool {
         if let record = records[CRC32C.checksum(script)] {
             return record.owed > 0 || input.isMuchLarger(than: record.quick)

@@ -1,7 +1,7 @@
 import Lua
 import Primitives
 
-/// What scripts find besides Lua's own library.
+/// The globals that scripts get in addition to Lua's standard library.
 enum ScriptLibrary {
     /// Every global table that scripts get, by the file that contains it.
     static let modules = [
@@ -167,7 +167,7 @@ enum ScriptLibrary {
 
     private static let wrongArguments = Array("ERR wrong number or type of arguments".utf8)
 
-    /// A text without a code gets one. The minus of the protocol may stand in front.
+    /// Adds an error code if the message has none. The message may start with RESP's minus sign.
     private static func errorReply(_ call: LuaCall) throws(LuaError) {
         guard call.count == 1, let string = call[0].string else {
             return call.return(try ScriptReplyReader.error(wrongArguments, call))
@@ -200,7 +200,7 @@ enum ScriptLibrary {
     }
 }
 
-/// The version of Redis that programs are told, because they choose their commands by it.
+/// The Redis version reported to clients, which use it to decide which commands to send.
 package enum RedisVersion {
     package static let text = "7.2.4"
     static let number = Double(0x0007_0204)

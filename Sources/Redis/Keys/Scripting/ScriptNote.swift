@@ -7,7 +7,7 @@ package enum ScriptFlush: UInt8, Sendable {
     package var command: String { self == .all ? "FLUSHALL" : "FLUSHDB" }
 }
 
-/// What a unit tells of its scripts, besides the replies. It travels behind them to the node of the client.
+/// Information about a batch's scripts that is appended to its replies, for the client's node.
 package enum ScriptNote: Equatable, Sendable {
     package enum Reason: UInt8, Sendable {
         case command, key, channel
@@ -16,16 +16,16 @@ package enum ScriptNote: Equatable, Sendable {
     /// A call that a script was refused because its user may not make it, with the command, key or channel. For ACL
     /// LOG.
     case refusal(Reason, [UInt8])
-    /// A call that a script has made. For MONITOR, if the unit asks for it (`ScriptCaller.telling`).
+    /// A call that a script has made. For MONITOR, if the batch asks for it (`ScriptCaller.telling`).
     case call(database: Int, [[UInt8]])
-    /// For the audit trail. The owner adds it, so it is no part of what replicas remember. Since feature level 4.
+    /// For the audit trail. The owner adds it, so it is not part of what replicas remember. Since feature level 4.
     case flush(ScriptFlush)
 
-    /// A unit tells of no more refusals, and of no more calls.
+    /// The maximum numbers of refusals and calls that one batch reports.
     static let refusalsMax = 16
     static let callsMax = 1000
     private static let objectMax = 1024
-    /// Bytes of a call. What is longer is cut.
+    /// The maximum size of a reported call in bytes. Longer ones are truncated.
     private static let callBytesMax = 4096
     /// No reply ends with this byte.
     private static let mark: UInt8 = 0
@@ -47,7 +47,7 @@ package enum ScriptNote: Equatable, Sendable {
         return .call(database: call.database, shown)
     }
 
-    /// Returns the effects with a note of each flush in the replies of its unit.
+    /// Returns the effects with a note of each flush in the replies of its batch.
     package static func notingFlushes(_ effects: [KeyPartition.Effect]) -> [KeyPartition.Effect] {
         var noted = effects
         for row in effects.indices.dropFirst() {
@@ -85,7 +85,7 @@ package enum ScriptNote: Equatable, Sendable {
         replies += writer.bytes
     }
 
-    /// Removes the notes from the end of a unit's replies.
+    /// Removes the notes from the end of a batch's replies.
     package static func take(from replies: inout [UInt8]) -> [ScriptNote] {
         guard replies.last == mark, replies.count >= 5 else { return [] }
         let size = replies.withUnsafeBytes { raw in

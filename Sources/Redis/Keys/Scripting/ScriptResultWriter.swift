@@ -11,9 +11,9 @@ struct ScriptResultWriter {
     private var depth = 0
     private var start = 0
 
-    /// Tables within each other. Redis's own limit is about 8,000, and as deep as its stack.
+    /// The maximum nesting depth of tables. Redis's limit is the size of its stack, about 8,000.
     private static let depthMax = 500
-    /// A table can be in the result any number of times, so little memory is enough for an endless reply.
+    /// A table can be in the result any number of times, so a small value can produce a huge reply.
     private static let bytesMax = 64 << 20
 
     init(scriptVersion: UInt8) { self.scriptVersion = scriptVersion }
@@ -135,13 +135,13 @@ struct ScriptResultWriter {
 
     // MARK: Lines
 
-    /// Writes a string as a line of the protocol. Ends of lines within it become spaces.
+    /// Writes a string as a line of the protocol. Newlines within it become spaces.
     private static func line(_ kind: UInt8, _ value: LuaValue, _ reply: inout RESPWriter) {
         guard let text = value.string else { return }
         reply.line(kind, text.buffer)
     }
 
-    /// What the error of a script names, besides the line.
+    /// Identifies the script in an error message, together with the line number.
     struct Place {
         let script: Script
         let file: String
@@ -169,7 +169,7 @@ struct ScriptResultWriter {
         }
     }
 
-    /// Writes the error of a script that failed, with the place where it did.
+    /// Writes the error of a failed script, with its location.
     static func writeFailure(_ error: LuaError, _ place: Place, _ reply: inout RESPWriter) {
         var text = text(of: error)
         if error.line > 0 {

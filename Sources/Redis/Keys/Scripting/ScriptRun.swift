@@ -2,26 +2,26 @@ import Lua
 import Primitives
 import RESP
 
-/// A script that runs, as the functions of `ScriptLibrary` see it.
+/// A running script, as the functions of `ScriptLibrary` see it.
 ///
-/// What a script did before it failed stays done, as in Redis.
+/// As in Redis, the writes of a failed script are not rolled back.
 struct ScriptRun {
     private var keys: UnsafeMutablePointer<Keyspace>?
     /// The command that the script calls. Its memory is used again for the next one.
     private var command = Call([])
     private var reply = RESPWriter()
     private var isReadOnly = false
-    /// True if writes are refused because the script came to a node that plays a read-only replica.
+    /// True if writes are refused because the script came to a node that acts as a read-only replica.
     private var isAtReplica = false
     private var mayExceedMemory = false
     private var caller: ScriptCaller?
     private var tellsCalls = false
     private var channelLimits: [UInt8] = []
-    /// True if there was no memory for more when the script began.
+    /// True if memory was full when the script started.
     private var isOutOfMemory = false
-    /// After its first write, nothing but the command itself stops a script any more, because half of its work is done.
+    /// After its first write, a script is no longer refused for lack of memory, which would leave its work half done.
     private var hasWritten = false
-    /// The answer to TIME, which is the same during the whole run. 0: nobody has asked yet.
+    /// The answer to TIME, which is the same during the whole run. 0: not requested yet.
     private var time: Int64 = 0
     /// The elements that its commands have visited, by this replica's estimate. No limit may depend on it.
     private(set) var visits = 0
@@ -57,7 +57,7 @@ struct ScriptRun {
     /// For a library that is only loaded.
     mutating func beginLoading() { isLoading = true }
 
-    /// Keeps only little memory for the next run.
+    /// Frees large buffers before the next run.
     mutating func end() {
         keys = nil
         caller = nil
@@ -80,7 +80,7 @@ struct ScriptRun {
         return true
     }
 
-    /// The code of a library does not have most functions of the table `redis`.
+    /// Most `redis` functions are unavailable while a library is loading.
     func refuseLoading(_ name: String, _ call: LuaCall) throws(LuaError) {
         if isLoading { throw call.error("Script attempted to access nonexistent global variable '\(name)'") }
     }
@@ -287,7 +287,7 @@ struct ScriptRun {
         "\(forbidden): every replica runs the script, and replicas do not know the subscribers. Call PUBSUB before the "
         + "script, and pass the result in ARGV"
 
-    /// Replicas with older programs do not let scripts call the command.
+    /// Replicas on older versions do not let scripts call the command.
     private func isUnknownYet(_ name: String) -> Bool {
         ScriptRun.laterNames.contains(name) && keys.map { $0.pointee.level < FeatureLevel.keyspaceV3 } ?? true
     }
@@ -302,7 +302,7 @@ struct ScriptRun {
         case "ping": arguments = 0...Int.max
         case "publish", "spublish", "wait": arguments = 2...2
         case "cluster", "slowlog": arguments = 1...Int.max
-        // A script can store the text of an error, so replicas with older programs must have the same.
+        // A script can store an error message, so the message must match that of replicas on older versions.
         case "pubsub" where keys?.pointee.level ?? 1 >= 3: return ScriptRun.noSubscribers
         default: return ScriptRun.forbiddenNames.contains(name) ? ScriptRun.forbidden : ScriptRun.unknown
         }
@@ -341,7 +341,7 @@ struct ScriptRun {
         reply.bulk(time % 1_000_000)
     }
 
-    /// Each node has a list of its own, and all replicas must answer a script alike. So it is empty for scripts.
+    /// Each node has a slow log of its own, and all replicas must answer a script alike. So it is empty for scripts.
     private mutating func readSlowlog() -> String? {
         if command.isWord(1, "get"), command.count < 4 {
             reply.array(0)

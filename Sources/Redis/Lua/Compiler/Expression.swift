@@ -1,5 +1,5 @@
-/// What the compiler knows of an expression whose value is not needed yet. It is only written to the code when its
-/// place is known, so most values are made where they are used.
+/// What the compiler knows of an expression whose value is not needed yet. Code is only emitted once its destination is
+/// known, so most values are computed where they are used.
 struct Expression {
     enum Kind {
         /// An empty list of expressions.
@@ -29,7 +29,7 @@ struct Expression {
 
     var kind: Kind
     /// Jumps out of the expression that are taken when its value is known to count as true, or as false. They are
-    /// instructions `test`, `testCopy`, and `jump` behind a comparison.
+    /// instructions `test`, `testCopy`, and `jump` after a comparison.
     var whenTrue: [Int] = []
     var whenFalse: [Int] = []
 

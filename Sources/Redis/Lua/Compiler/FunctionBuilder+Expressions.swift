@@ -44,7 +44,7 @@ extension FunctionBuilder {
         expression.kind = .register(register)
     }
 
-    /// Puts the value into a register, by whatever way the expression ends.
+    /// Puts the value into a register, on every path out of the expression.
     func move(_ expression: inout Expression, to register: Int) {
         put(&expression, into: register)
         if case .comparison(let jump) = expression.kind { expression.whenTrue.append(jump) }
@@ -99,7 +99,7 @@ extension FunctionBuilder {
         return try moveToAny(&expression)
     }
 
-    /// Asks a call or `...` for so many results; -1: all. They begin in the next register.
+    /// Asks a call or `...` for this many results; -1: all. They begin in the next register.
     func setResults(_ expression: Expression, _ count: Int) throws(LuaSyntaxError) {
         switch expression.kind {
         case .call(let place): change(place) { $0.c = Int32(count) }
@@ -244,7 +244,7 @@ extension FunctionBuilder {
         case .or: try continueWhenFalse(&left)
         case .concatenate: try moveToNext(&left)
         default:
-            // Two constant numbers may become one.
+            // Two constant numbers may be folded into one.
             if left.constantNumber == nil { _ = try operand(&left) }
         }
     }

@@ -3,14 +3,14 @@ final class FunctionBuilder {
     struct Block {
         /// The number of local variables outside of it.
         let outer: Int
-        /// Jumps to the end of the loop; nil if the block is none.
+        /// Jumps to the end of the loop; nil if the block is not a loop.
         var breaks: [Int]?
         /// A closure uses one of its variables.
         var isCaptured = false
     }
 
     let parent: FunctionBuilder?
-    /// As it stands in messages.
+    /// The chunk name for error messages.
     private let chunk: String
     let heap: Heap
     /// The line of the token that the parser has consumed last.
@@ -143,7 +143,7 @@ final class FunctionBuilder {
 
     var activeCount: Int { active.count }
 
-    /// Fails if the function cannot have so many variables more.
+    /// Fails if the function cannot have `count` more variables.
     func admit(_ count: Int) throws(LuaSyntaxError) {
         if active.count + count > FunctionBuilder.localsMax {
             throw excess(FunctionBuilder.localsMax, "local variables")
@@ -173,8 +173,8 @@ final class FunctionBuilder {
         return register
     }
 
-    /// Declares the table of the extra arguments that scripts for Lua 5.0 expect. It is only made if the function names
-    /// it and does not say `...`.
+    /// Declares the table of the extra arguments that scripts for Lua 5.0 expect. It is only created if the function
+    /// names it and does not use `...`.
     func declareVarargsTable() throws(LuaSyntaxError) {
         try declare([Array("arg".utf8)])
         try reserve(1)
@@ -232,8 +232,7 @@ final class FunctionBuilder {
 
     // MARK: Jumps
 
-    /// While the code is made, jumps have the place of their target. When it runs, they have the distance from the next
-    /// instruction.
+    /// During compilation, jumps hold absolute targets. At run time, they hold offsets from the next instruction.
     private func makeJumpsRelative() {
         for place in code.indices {
             switch code[place].opcode {
@@ -243,7 +242,7 @@ final class FunctionBuilder {
         }
     }
 
-    /// Sends jumps to their target, where nobody needs the value that they have tested.
+    /// Patches jumps whose tested value is not needed at the target.
     func patch(_ jumps: [Int], to target: Int) {
         for jump in jumps {
             dropCopy(jump)

@@ -1,6 +1,6 @@
 /// Splits a script into tokens by the rules of Lua 5.1.
 struct Lexer {
-    /// As it stands in messages.
+    /// The chunk name for error messages.
     let chunk: String
     private let source: [UInt8]
     private var position = 0
@@ -17,7 +17,7 @@ struct Lexer {
     init(_ source: [UInt8], chunk: String) {
         self.source = source
         self.chunk = chunk
-        // The first line may name an interpreter, as in other scripts of Unix.
+        // Skips a shebang line.
         if peek() == UInt8(ascii: "#") { skipLine() }
     }
 
@@ -31,7 +31,7 @@ struct Lexer {
     private func describe(_ range: Range<Int>) -> String {
         if range.isEmpty { return Token.Kind.endOfInput.rawValue }
         if range.count == 1, source[range.lowerBound] < 32 { return "char(\(source[range.lowerBound]))" }
-        // C's strings end at a zero.
+        // C strings end at a NUL byte.
         return String(decoding: source[range].prefix { $0 != 0 }, as: UTF8.self)
     }
 
@@ -49,7 +49,7 @@ struct Lexer {
 
     private static func isLineEnd(_ byte: UInt8) -> Bool { byte == 10 || byte == 13 }
 
-    /// Steps over one end of a line: \n, \r, or both in any order.
+    /// Skips one newline: \n, \r, or both in any order.
     private mutating func takeLineEnd() {
         let first = source[position]
         position += 1
@@ -205,7 +205,7 @@ struct Lexer {
     /// Reads up to the closing bracket of the same level. `kind` is for the message if there is none.
     private mutating func longText(_ level: Int, _ kind: String) throws(LuaSyntaxError) -> [UInt8] {
         position += level + 2
-        // An end of line right behind the bracket does not count.
+        // A newline directly after the bracket is ignored.
         if let byte = peek(), Lexer.isLineEnd(byte) { takeLineEnd() }
         var bytes: [UInt8] = []
         while let byte = peek() {

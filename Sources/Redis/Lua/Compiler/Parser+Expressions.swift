@@ -71,7 +71,7 @@ extension Parser {
         return (last, count)
     }
 
-    /// A name or an expression in parentheses, with all fields, indices and calls behind it.
+    /// A name or an expression in parentheses, with all fields, indices and calls after it.
     mutating func primaryExpression() throws(LuaSyntaxError) -> Expression {
         var result: Expression
         switch token.kind {
@@ -81,7 +81,7 @@ extension Parser {
             try advance()
             result = try expression()
             try expect(.rightParenthesis, closing: .leftParenthesis, at: line)
-            // Parentheses leave one value of many.
+            // Parentheses truncate multiple results to one.
             function.read(&result)
         default: throw error("unexpected symbol")
         }

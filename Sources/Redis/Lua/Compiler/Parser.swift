@@ -1,11 +1,11 @@
-/// Compiles a script in one pass: it reads a token after the other and writes the code.
+/// Compiles a script in a single pass, emitting code as it reads tokens.
 struct Parser {
     var lexer: Lexer
     var token: Token
     var lookahead: Token?
     var function: FunctionBuilder
     let heap: Heap
-    /// Statements and expressions within each other, which need the stack of the thread.
+    /// The nesting depth of statements and expressions, which consumes the thread's stack.
     private var depth = 0
 
     private static let depthMax = 200
@@ -29,8 +29,8 @@ struct Parser {
 
     // MARK: Tokens
 
-    // None of these is inlined: expressions may be within each other 200 times, and each copy of a token in the stack
-    // frames of their functions would count as often.
+    // None of these is inlined: expressions may nest 200 levels deep, and each copy of a token in the stack frames of
+    // their functions would count as often.
 
     @inline(never)
     mutating func advance() throws(LuaSyntaxError) {
@@ -271,7 +271,7 @@ struct Parser {
         let start = function.here
         try loopBody(names)
         function.patch([prepare], to: function.here)
-        // The call needs three registers behind the hidden variables.
+        // The call needs three registers after the hidden variables.
         try function.reserve(3)
         function.release(to: base + 3)
         function.emit(.callIterator, base, 0, names.count)
@@ -398,7 +398,7 @@ struct Parser {
         try function.reserve(1)
     }
 
-    /// Makes so many values of the values of a list, in the next registers.
+    /// Pads or truncates an expression list to `wanted` values, in the next registers.
     private func adjust(to wanted: Int, from count: Int, _ last: inout Expression) throws(LuaSyntaxError) {
         let missing = wanted - count
         if last.hasManyResults {

@@ -1,6 +1,6 @@
-/// The smallest parts of a script.
+/// A lexical token.
 struct Token {
-    /// With its text as it stands in messages.
+    /// The raw value is the token's text in error messages.
     enum Kind: String {
         case and, `break`, `do`, `else`, elseif, end, `false`, `for`, function, `if`, `in`, local, `nil`, not, or
         case `repeat`, `return`, then, `true`, until, `while`
@@ -43,14 +43,14 @@ struct Token {
     var kind: Kind
     /// The line at its end.
     var line: Int
-    /// Its place in the source.
+    /// Its position in the source.
     var range: Range<Int>
     var number = 0.0
     /// The name, or the content of the string.
     var bytes: [UInt8] = []
 }
 
-/// A script that is none: the message of the compiler, with the position in front.
+/// A compile error. The message starts with the position.
 package struct LuaSyntaxError: Error, Equatable {
     package let message: String
 }

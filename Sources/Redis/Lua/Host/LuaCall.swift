@@ -7,7 +7,7 @@ package typealias LuaNative = @Sendable (LuaCall) throws(LuaError) -> Void
 /// One call of a native function: its arguments, its results, and what it may ask of the interpreter.
 package struct LuaCall {
     let machine: Machine
-    /// The place of the first argument in the stack.
+    /// The slot of the first argument in the stack.
     let first: Int
     /// The number of arguments that were given.
     package let count: Int
@@ -15,7 +15,7 @@ package struct LuaCall {
     /// What the host gave to the run, such as a pointer to its state.
     package var host: UnsafeMutableRawPointer? { machine.state.pointee.host }
 
-    /// What the function got when it was made.
+    /// The value that the function captured when it was created.
     var kept: LuaValue { machine.stack[first - 1].asFunction.native.pointee.kept }
 
     // MARK: Arguments
@@ -50,8 +50,7 @@ package struct LuaCall {
         return number
     }
 
-    /// A number without its fraction; 0 for "not a number". Numbers beyond 2^60 become that, so that sums of some of
-    /// them do not overflow.
+    /// A number truncated to an integer, or 0 for NaN. It is clamped to ±2^60, so that adding a few cannot overflow.
     package func integer(_ index: Int) throws(LuaError) -> Int { LuaCall.integer(try number(index)) }
 
     package func integer(_ index: Int, default value: Int) throws(LuaError) -> Int {
@@ -104,22 +103,22 @@ package struct LuaCall {
 
     package func string(_ text: String) throws(LuaError) -> LuaValue { try string(Array(text.utf8)) }
 
-    /// Returns a new table with room for values at 1, 2, 3 … and for other entries.
+    /// Returns a new table with space for values at 1, 2, 3 … and for other entries.
     package func table(array: Int = 0, entries: Int = 0) throws(LuaError) -> LuaTable {
         try reserve(array * 8 + entries * 24)
         return machine.heap.table(array: array, entries: entries)
     }
 
-    /// Keeps a value until the end of the run, though the script may forget it.
+    /// Keeps a value alive until the end of the run, even if the script drops it.
     package func keep(_ value: LuaValue) { machine.state.pointee.kept.append(value) }
 
     // MARK: Limits
 
-    /// Counts work that takes as long as so many instructions.
+    /// Charges work against the instruction limit.
     @inline(__always)
     package func charge(_ instructions: Int) throws(LuaError) { try machine.charge(instructions) }
 
-    /// Fails unless the run may use so many bytes more. Call it before a large buffer is made.
+    /// Fails unless the run may use this many more bytes. Call it before a large buffer is allocated.
     @inline(__always)
     package func reserve(_ bytes: Int) throws(LuaError) { try machine.reserve(bytes) }
 

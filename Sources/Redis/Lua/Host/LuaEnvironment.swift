@@ -29,7 +29,7 @@ package final class LuaEnvironment: @unchecked Sendable {
     }
 
     private let heap = Heap(for: .environment)
-    /// Without those that each run has for itself.
+    /// Excludes the per-run globals.
     let globals: LuaTable
     let strings: LuaTable
     let names: MetamethodNames

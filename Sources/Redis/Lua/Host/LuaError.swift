@@ -1,7 +1,7 @@
 /// Why a script, or a part of it, has ended early.
 package struct LuaError: Error {
     package enum Cause: Equatable, Sendable {
-        /// `error`, or a mistake that the interpreter found. Scripts can catch it with `pcall`.
+        /// `error`, or a runtime error. Scripts can catch it with `pcall`.
         case script
         /// The run has used up one of its `LuaLimits`. Nothing in the script catches that.
         case instructions, memory, depth
@@ -19,7 +19,7 @@ package struct LuaError: Error {
         self.line = line
     }
 
-    /// The message for people. It is "nil" or the like for values that are neither strings nor numbers.
+    /// The human-readable message. It is "nil" or the like for values that are neither strings nor numbers.
     package var text: String { value.string?.text ?? value.number.map(NumberText.text) ?? value.kind.name }
 }
 
@@ -28,9 +28,9 @@ package struct LuaLimits: Equatable, Sendable {
     /// At least as many as the run has executed. A call counts the whole length of the function at once, and
     /// functions of the library count what they do with long strings and tables.
     package var instructions: Int
-    /// Of all strings, tables, functions and coroutines that are not freed yet.
+    /// The total size of all strings, tables, functions and coroutines that are not freed yet.
     package var bytes: Int
-    /// Calls of script functions within each other.
+    /// The maximum depth of nested script function calls.
     package var depth: Int
 
     package init(instructions: Int = 1_000_000_000, bytes: Int = 256 << 20, depth: Int = 16_000) {

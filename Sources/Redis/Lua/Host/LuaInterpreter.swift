@@ -46,7 +46,7 @@ package final class LuaInterpreter {
     }
 
     deinit {
-        // The main coroutine belongs to the fixed heap, and counts in the other one what it has grown by.
+        // The main coroutine belongs to the fixed heap, but its growth is charged to the run's heap.
         machine.state.pointee.main.reset()
         machine.state.pointee.main.countStorage()
         machine.state.pointee.fixed.destroy()
@@ -80,7 +80,7 @@ package final class LuaInterpreter {
         if !state.pointee.scripts.isEmpty { state.pointee.scripts = [] }
         if !state.pointee.kept.isEmpty { state.pointee.kept = [] }
         state.pointee.host = host
-        // Threads may share the script, and would wait for each other to count the reference.
+        // Threads may share the script, and would contend on its reference count.
         if self.script !== script { self.script = script }
         self.keys.pointee.value = try list(keys)
         self.arguments.pointee.value = try list(arguments)
@@ -110,7 +110,7 @@ package final class LuaInterpreter {
         do throws(LuaError) {
             if try machine.callOther(at: 0, wanted: 1, isLast: true) { try machine.execute() }
         } catch {
-            // A coroutine may have failed, which has exceeded a limit.
+            // A limit may have been exceeded inside a coroutine, so switch back to the main one.
             machine.state.pointee.coroutine = machine.state.pointee.main.body
             machine.restore(mark)
             throw error

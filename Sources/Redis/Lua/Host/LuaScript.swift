@@ -3,10 +3,10 @@
 package final class LuaScript: @unchecked Sendable {
     private let heap: Heap
     let main: Prototype
-    /// The memory that it needs, more or less.
+    /// The approximate memory use in bytes.
     package let byteEstimate: Int
 
-    /// Compiles a script. `name` stands before the line in messages, as in `user_script:1:`.
+    /// Compiles a script. `name` precedes the line number in messages, as in `user_script:1:`.
     package init(_ source: [UInt8], name: String = "user_script") throws(LuaSyntaxError) {
         let heap = Heap(for: .environment)
         do throws(LuaSyntaxError) {

@@ -1,4 +1,4 @@
-/// The global functions that Redis leaves to scripts. There is none for files, for output, or for environments.
+/// The global functions that Redis exposes to scripts. There is none for files, for output, or for environments.
 enum BaseLibrary {
     static let module = LuaEnvironment.Module(
         "_G",
@@ -280,7 +280,7 @@ enum BaseLibrary {
         try call.reserve(source.count * 16 + 1024)
         try call.charge(source.count * 16 + 1000)
         do throws(LuaSyntaxError) {
-            // Precompiled code begins with this byte. Nobody can say what it would do.
+            // Precompiled code begins with this byte. It is rejected because it cannot be verified.
             if source.first == 27 { throw LuaSyntaxError(message: "bad binary chunk") }
             let script = try LuaScript(source, name: ChunkName.text(name.bytes))
             call.machine.state.pointee.scripts.append(script)
@@ -293,7 +293,7 @@ enum BaseLibrary {
     }
 }
 
-/// How messages call a chunk whose name is its source.
+/// How error messages abbreviate a chunk whose name is its source.
 enum ChunkName {
     private static let lengthMax = 80
 
@@ -302,7 +302,7 @@ enum ChunkName {
             return String(decoding: name.dropFirst().prefix(lengthMax - 1), as: UTF8.self)
         }
         let line = name.prefix { $0 != 10 && $0 != 13 }
-        // Room for the quotes, the brackets and three dots.
+        // Leaves space for the quotes, the brackets and three dots.
         let shown = line.prefix(lengthMax - 17)
         let dots = shown.count < name.count ? "..." : ""
         return "[string \"\(String(decoding: shown, as: UTF8.self))\(dots)\"]"

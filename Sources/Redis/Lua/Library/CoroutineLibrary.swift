@@ -78,7 +78,7 @@ extension Machine {
         if let failure {
             guard failure.cause == .script else { throw failure }
             guard isProtected else {
-                // The position of the caller stands before that of the error.
+                // The position of the caller precedes that of the error.
                 guard let text = failure.value.string else { throw failure }
                 throw LuaError(try call.string(Array(position(level: 1).utf8) + text.bytes), line: currentLine)
             }
@@ -91,7 +91,7 @@ extension Machine {
         }
     }
 
-    /// Why a coroutine cannot go on.
+    /// Why a coroutine cannot be resumed.
     private func refusal(_ target: Coroutine) -> String? {
         switch target.body.pointee.status {
         case .dead, .running, .normal: "cannot resume \(target.body.pointee.status.rawValue) coroutine"
@@ -116,7 +116,7 @@ extension Machine {
         target.body.pointee.yielded = 0
     }
 
-    /// Ends the running function for now. `resume` sees the error, and returns the arguments.
+    /// Suspends the running function. `resume` sees the error, and returns the arguments.
     fileprivate func yield(_ call: LuaCall) throws(LuaError) {
         if coroutine == state.pointee.main.body || coroutine.pointee.nativeCalls > 0 {
             throw call.plainError("attempt to yield across metamethod/C-call boundary")

@@ -82,7 +82,7 @@ struct DecimalDigits {
     /// True if the digits from `count` on are a 5 and nothing else, so that the exact value decides how to round.
     func isTie(after count: Int) -> Bool { digits.count == count + 1 && digits[count] == 5 }
 
-    /// Leaves at most `count` digits, rounded to the nearest value, or to the even one of two.
+    /// Leaves at most `count` digits, rounded to the nearest value (half to even).
     mutating func round(to count: Int) {
         guard count < digits.count else { return }
         guard count >= 0 else {
@@ -110,7 +110,7 @@ struct DecimalDigits {
 
     // MARK: Text
 
-    /// `123.45`, with so many digits behind the point.
+    /// `123.45`, with this many digits after the point.
     func fixed(decimals: Int, keepsPoint: Bool = false) -> [UInt8] {
         var text: [UInt8] = []
         text.reserveCapacity(max(1, point) + 1 + decimals)
@@ -121,7 +121,7 @@ struct DecimalDigits {
         return text
     }
 
-    /// `1.2345e+02`, with so many digits behind the point.
+    /// `1.2345e+02`, with this many digits after the point.
     func scientific(decimals: Int, keepsPoint: Bool = false) -> [UInt8] {
         var text = [digit(0)]
         if decimals > 0 || keepsPoint { text.append(UInt8(ascii: ".")) }

@@ -1,5 +1,5 @@
 /// A number as the exact sum of two doubles, with about 106 bits. What is calculated with it and then rounded is the
-/// double that is nearest to the true result, but for some of 10^12 cases.
+/// double that is nearest to the true result, except in a few out of 10^12 cases.
 struct DoubleDouble {
     var high: Double
     /// At most half a unit in the last place of `high`.

@@ -2,7 +2,7 @@
 ///
 /// They only use operations that IEEE 754 defines exactly, with twice the precision of a double.
 enum Elementary {
-    /// In instructions, more or less.
+    /// The approximate cost in instructions.
     static let cost = 100
 
     // MARK: Exponentials
@@ -179,7 +179,7 @@ enum Elementary {
             angle = DoubleDouble.halfPi
         } else {
             let near = arcTangent(DoubleDouble(y.magnitude), DoubleDouble(x.magnitude))
-            // So small an angle has no second half.
+            // An angle this small has no low part.
             if !isLeft, near.high < 0x1p-960 { return y / x }
             angle = isLeft ? DoubleDouble.halfPi * 2 - near : near
         }
@@ -223,7 +223,7 @@ enum Elementary {
 
 /// Angles of any size, as a number of quarter turns and what is left.
 private enum Angle {
-    /// The first bits of 2 / pi behind the point, enough for the largest double.
+    /// The first bits of 2 / pi after the point, enough for the largest double.
     private static let twoOverPi: [UInt64] = [
         0xa2f9_836e_4e44_1529, 0xfc27_57d1_f534_ddc0, 0xdb62_9599_3c43_9041, 0xfe51_63ab_debb_c561,
         0xb724_6e3a_424d_d2e0, 0x0649_2eea_09d1_921c, 0xfe1d_eb1c_b129_a73e, 0xe882_35f5_2ebb_4484,
@@ -250,7 +250,7 @@ private enum Angle {
             carry = high + (overflow ? 1 : 0)
         }
         words.append(carry)
-        // The point is so many bits above the lowest word.
+        // The point is this many bits above the lowest word.
         let point = 64 * (first + 5) - exponent
         func bits(below end: Int) -> UInt64 {
             let start = end - 64

@@ -1,6 +1,6 @@
 /// `string.format`: the conversions of C's `printf` that Lua has.
 struct Formatter {
-    /// What stands between the percent sign and the letter.
+    /// The flags, width and precision between the percent sign and the conversion letter.
     private struct Specification {
         var isLeft = false
         var hasPlus = false
@@ -71,7 +71,7 @@ struct Formatter {
         return specification
     }
 
-    /// At most two digits, so nobody can ask for a million blanks.
+    /// At most two digits, so a script cannot request a million spaces.
     private mutating func digits() -> Int {
         var value = 0
         for _ in 0..<2 where position < text.count && Lexer.isDigit(text[position]) {
@@ -88,7 +88,7 @@ struct Formatter {
         position += 1
         switch UnicodeScalar(letter) {
         case "c":
-            // For C, a zero ends the text.
+            // C strings end at a NUL byte.
             let byte = UInt8(truncatingIfNeeded: try call.integer(argument))
             if byte != 0 { pad([byte], specification, zeros: false) }
         case "d", "i":
@@ -152,7 +152,7 @@ struct Formatter {
     }
 
     private mutating func convertString(_ string: LuaString, _ specification: Specification) {
-        // Lua gives long strings to the result as they are, and others to C, for which a zero ends the text.
+        // Lua copies long strings unchanged, but passes others to C, where a NUL byte ends them.
         if specification.precision == nil, string.count >= 100 {
             result += string.buffer
             return

@@ -63,7 +63,7 @@ enum MathLibrary {
         call.return(LuaValue(try call.number(0).truncatingRemainder(dividingBy: try call.number(1))))
     }
 
-    /// `frexp`: a fraction from 0.5 on and below 1, and a power of two.
+    /// `frexp`: a fraction in [0.5, 1), and a power of two.
     private static func split(_ call: LuaCall) throws(LuaError) {
         let number = try call.number(0)
         guard number.isFinite, number != 0 else {
@@ -107,7 +107,7 @@ struct ScriptRandom {
     /// Only the lower 48 bits count.
     init(state: UInt64) { self.state = state }
 
-    /// From 0 on, and below 1.
+    /// Returns a number in [0, 1).
     mutating func next() -> Double {
         state = (state &* 0x5_deec_e66d &+ 0xb) & (1 << 48 - 1)
         let number = state >> 17

@@ -31,23 +31,23 @@ enum NumberText {
         if let integer = shortInteger(number) { return Decimal.bytes(of: integer) }
         guard number.isFinite else { return special(number) }
         var digits = DecimalDigits(shortest: number)
-        // Rounding the shortest digits gives the same as rounding all of them, except in the middle between two, and
-        // for numbers that are so small that they have fewer digits.
+        // Rounding the shortest digits gives the same as rounding all of them, except for ties, and for numbers that
+        // are so small that they have fewer digits.
         if digits.isTie(after: precision) || !number.isNormal { digits = DecimalDigits(exactly: number) }
         digits.round(to: precision)
         return (number.sign == .minus ? [UInt8(ascii: "-")] : []) + digits.general(precision: precision)
     }
 
-    /// The sign of "not a number" depends on the processor. Redis on x86 shows it for most calculations.
+    /// The sign of NaN depends on the processor. Redis on x86 shows it for most calculations.
     static func special(_ number: Double) -> [UInt8] {
         Array((number.isNaN ? "-nan" : number < 0 ? "-inf" : "inf").utf8)
     }
 
     static func isBlank(_ byte: UInt8) -> Bool { byte == 32 || (byte >= 9 && byte <= 13) }
 
-    /// Returns nil if the text is not a number with or without blanks around it.
+    /// Returns nil if the text is not a number with optional surrounding whitespace.
     static func number(_ text: UnsafeBufferPointer<UInt8>) -> Double? {
-        // Most texts are short decimal integers.
+        // Most strings are short decimal integers.
         if text.count > 0, text.count <= 15 {
             var value = 0
             var position = 0
@@ -57,7 +57,7 @@ enum NumberText {
             }
             if position == text.count { return Double(value) }
         }
-        // For C, a text ends at a zero.
+        // C strings end at a NUL byte.
         var rest = text[...].prefix { $0 != 0 }.drop(while: isBlank)
         while let last = rest.last, isBlank(last) { rest.removeLast() }
         guard isNumber(rest) else { return nil }

@@ -11,7 +11,7 @@ struct PatternMatcher {
     }
 
     static let capturesMax = 32
-    /// Items that wait for the rest of the pattern, which need the stack of the thread.
+    /// The maximum recursion depth of a match, which consumes the thread's stack.
     private static let depthMax = 200
 
     private let call: LuaCall
@@ -128,7 +128,7 @@ struct PatternMatcher {
         return nil
     }
 
-    /// `%f[set]`: an empty match where the set begins to match. Returns the place behind the set.
+    /// `%f[set]`: an empty match where the set begins to match. Returns the position after the set.
     private func frontier(_ position: Int, _ item: Int) throws(LuaError) -> Int? {
         guard item < pattern.count, pattern[item] == UInt8(ascii: "[") else {
             throw call.error("missing '[' after '%f' in pattern")
@@ -195,7 +195,7 @@ struct PatternMatcher {
 
     // MARK: Classes
 
-    /// Returns the place behind a single character, a class such as `%a`, or a set.
+    /// Returns the position after a single character, a class such as `%a`, or a set.
     private func endOfClass(_ item: Int) throws(LuaError) -> Int {
         if pattern[item] == UInt8(ascii: "%") {
             guard item + 1 < pattern.count else { throw call.error("malformed pattern (ends with '%')") }
@@ -224,7 +224,7 @@ struct PatternMatcher {
         }
     }
 
-    /// The set goes from its opening bracket at `first` to the place behind the closing one.
+    /// The set goes from its opening bracket at `first` to the position after the closing one.
     private func isInSet(_ byte: UInt8, _ first: Int, _ end: Int) -> Bool {
         var place = first + 1
         let isInverted = pattern[place] == UInt8(ascii: "^")

@@ -91,7 +91,7 @@ enum TableLibrary {
     private static func forEach(_ call: LuaCall) throws(LuaError) {
         let table = try call.table(0)
         guard call[1].isFunction else { throw call.typeError(1, "function") }
-        // The function may remove the key, which the heap must not forget.
+        // The function may remove the key, which must not be collected.
         let machine = call.machine
         let kept = machine.top
         var key = LuaValue.nil

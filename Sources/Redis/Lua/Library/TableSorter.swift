@@ -1,5 +1,5 @@
-/// Sorts a table by the same comparisons and exchanges as Lua 5.1, so that equal elements, and those of functions that
-/// contradict themselves, end up where they do in Redis.
+/// Sorts a table by the same comparisons and swaps as Lua 5.1, so that equal elements, and those sorted by an
+/// inconsistent comparator, end up where they do in Redis.
 struct TableSorter {
     private let call: LuaCall
     private let table: LuaTable
@@ -15,7 +15,7 @@ struct TableSorter {
 
     private func isLess(_ a: LuaValue, _ b: LuaValue) throws(LuaError) -> Bool {
         try call.charge(4)
-        // The function may change the table, and must not make the heap forget what is compared.
+        // The comparator may change the table, so the compared values must be protected from collection.
         let machine = call.machine
         let kept = machine.top
         machine.push(a)
@@ -25,7 +25,7 @@ struct TableSorter {
         return isLess
     }
 
-    /// Exchanges two elements if the second is less than the first.
+    /// Swaps two elements if the second is less than the first.
     private func order(_ first: Int, _ second: Int) throws(LuaError) {
         let (a, b) = (table[first], table[second])
         guard try isLess(b, a) else { return }
@@ -61,9 +61,9 @@ struct TableSorter {
         }
     }
 
-    /// Returns where the pivot, which is next to the last element, has its place.
+    /// Returns the final position of the pivot, which starts next to the last element.
     private func partition(_ low: Int, _ high: Int, _ pivot: LuaValue) throws(LuaError) -> Int {
-        // It is compared again and again.
+        // Keeps the pivot on the stack, because it is compared repeatedly.
         let kept = call.machine.top
         call.machine.push(pivot)
         defer { call.machine.top = kept }

@@ -16,9 +16,9 @@ struct Coroutine {
         var next: UnsafePointer<Instruction>?
         /// Where the results go.
         var function: Int
-        /// The place of register 0.
+        /// The slot of register 0.
         var base: Int
-        /// The place behind the last register.
+        /// The slot after the last register.
         var end: Int
         /// -1: all.
         var wanted: Int32
@@ -30,11 +30,11 @@ struct Coroutine {
 
     struct Body {
         var header: ObjectHeader
-        /// For `tostring`; 0: not asked yet.
+        /// For `tostring`; 0: not assigned yet.
         var name = 0
         let heap: Heap
         var status = Status.suspended
-        /// Values up to `count` are valid. The memory behind them is not initialized.
+        /// Values up to `count` are valid. The memory after them is not initialized.
         var stack: UnsafeMutablePointer<LuaValue>
         var count: Int
         var capacity: Int
@@ -47,7 +47,7 @@ struct Coroutine {
         var upvalues: UnsafeMutablePointer<Upvalue.Body>?
         /// Native functions and metamethods that wait for a function on this stack. It cannot yield meanwhile.
         var nativeCalls = 0
-        /// Where the values begin that it has given to the coroutine that resumed it. They go up to `top`.
+        /// The start of the values that it yielded. They extend to `top`.
         var yielded = 0
         /// The coroutine that has resumed this one.
         var resumer: UnsafeMutablePointer<Body>?
@@ -57,7 +57,7 @@ struct Coroutine {
 
     init(body: UnsafeMutablePointer<Body>) { self.body = body }
 
-    /// Makes a coroutine that runs `function`.
+    /// Creates a coroutine that runs `function`.
     init(of function: LuaValue, in heap: Heap) {
         let (raw, header) = heap.allocate(MemoryLayout<Body>.size, .coroutine)
         body = raw.assumingMemoryBound(to: Body.self)
@@ -70,7 +70,7 @@ struct Coroutine {
     private static let mainCapacity = 1024
     private static let mainFrameCapacity = 32
 
-    /// Makes the coroutine that all runs of an interpreter begin with. `heap` is for their values.
+    /// Creates the coroutine that all runs of an interpreter begin with. `heap` is for their values.
     init(forRunsIn heap: Heap, ownedBy owner: Heap) {
         var (raw, header) = owner.allocate(MemoryLayout<Body>.size, .coroutine)
         header.mark = .permanent
@@ -134,7 +134,7 @@ struct Coroutine {
 
     // MARK: Growing
 
-    /// Makes places up to `needed` valid. The stack may move.
+    /// Makes slots up to `needed` valid. The stack may move.
     @inline(never)
     func grow(to needed: Int) {
         if needed <= body.pointee.capacity { return initialize(to: min(body.pointee.capacity, needed * 2)) }
@@ -168,7 +168,7 @@ struct Coroutine {
 
     // MARK: Upvalues
 
-    /// Returns the upvalue of a place in the stack. Closures that use the same variable share it.
+    /// Returns the upvalue of a slot in the stack. Closures that use the same variable share it.
     func upvalue(at place: Int) -> UnsafeMutablePointer<Upvalue.Body> {
         let location = body.pointee.stack + place
         var above: UnsafeMutablePointer<Upvalue.Body>?
@@ -204,7 +204,7 @@ struct Coroutine {
         if body.pointee.frameCount > 0 { end = max(end, body.pointee.frames[body.pointee.frameCount - 1].end) }
         end = min(end, body.pointee.count)
         for place in 0..<end { heap.reach(body.pointee.stack[place]) }
-        // What is left of finished functions may be freed now, so nobody may find it here later.
+        // Values left by finished functions may be freed now, so clear them to avoid dangling references.
         for place in end..<body.pointee.count { body.pointee.stack[place] = .nil }
         for index in 0..<body.pointee.frameCount {
             if let closure = body.pointee.frames[index].closure { heap.reach(LuaValue(Function(body: closure))) }

@@ -23,7 +23,7 @@ enum Opcode: UInt8 {
     case setIndex
     /// The same, where operand b is a constant string.
     case setField
-    /// R[a] = a table with room for b values and c other entries
+    /// R[a] = a table with space for b values and c other entries
     case newTable
     /// R[a][c], R[a][c + 1] … = R[a + 1] … R[a + b]; with b = -1, up to the top of the stack
     case setList
@@ -46,8 +46,8 @@ enum Opcode: UInt8 {
     /// If (operand b == operand c) is what a says, the jump that follows is taken, and else skipped.
     case equal, less, lessOrEqual
 
-    /// Calls R[a] with b arguments behind it; with b = -1, up to the top of the stack. Then R[a] … has c results; with
-    /// c = -1 all of them, up to the top of the stack.
+    /// Calls R[a] with b arguments after it; with b = -1, up to the top of the stack. Then R[a] … has c results; with c
+    /// = -1 all of them, up to the top of the stack.
     case call
     /// The same with all results, in the place of the running function if R[a] is a closure. A return follows.
     case tailCall

@@ -1,12 +1,12 @@
 extension Machine {
-    /// Native functions may push so many values without asking for room.
+    /// Native functions may push this many values without growing the stack.
     private static let spare = 20
-    /// What a call of a native function counts, whatever else it counts itself.
+    /// The base cost of a native call, in addition to what the function charges itself.
     private static let nativeCost = 10
 
     // MARK: Functions of scripts
 
-    /// Makes a frame for a closure at `place`, whose arguments go up to the top of the stack.
+    /// Creates a frame for a closure at `place`, whose arguments go up to the top of the stack.
     @inline(__always)
     func enter(
         _ closure: UnsafeMutablePointer<Function.ClosureBody>,

@@ -25,8 +25,8 @@ extension Machine {
     /// Runs the topmost function, and those that it calls, until the one that is marked as the last returns. Its
     /// results are then in the place of the function, up to the top of the stack.
     ///
-    /// The fast ways are here; everything that is rare is a function of its own, because the stack frame of this one
-    /// counts up to 200 times.
+    /// Only the fast paths are here. Rare cases are separate functions, because this function's stack frame may be
+    /// nested up to 200 times.
     func execute() throws(LuaError) {
         var closure = frame.pointee.closure.unsafelyUnwrapped
         var base = stack + frame.pointee.base

@@ -27,7 +27,7 @@ extension Machine {
 
     // MARK: Tables
 
-    /// Metamethods that are tables may refer to each other so many times.
+    /// The maximum length of a chain of metamethods that are tables.
     private static let chainMax = 100
 
     @inline(never)

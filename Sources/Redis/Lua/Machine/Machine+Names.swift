@@ -1,4 +1,4 @@
-/// What messages call a value: `local 'x'`. Only errors look for it, so it costs nothing at run time.
+/// How error messages name a value: `local 'x'`. Only errors compute it, so it costs nothing at run time.
 extension Machine {
     /// `attempt to index local 'x' (a nil value)`
     @inline(never)
@@ -106,7 +106,7 @@ extension Instruction {
         case .setUpvalue, .setGlobal, .setIndex, .setField, .setList, .jump, .equal, .less, .lessOrEqual,
             .return, .close:
             return false
-        // In Lua, a test counts as well: what is behind `and` or `or` has no name.
+        // In Lua, a test counts as well: what is after `and` or `or` has no name.
         default: return register == first
         }
     }

@@ -1,4 +1,4 @@
-/// The state of an interpreter, without references that would have to be counted.
+/// The state of an interpreter, without reference counting.
 struct Machine {
     struct State {
         let heap: Heap
@@ -9,9 +9,9 @@ struct Machine {
         /// Instructions that are left.
         var budget = 0
         var limits = LuaLimits()
-        /// Swift functions of the interpreter that wait for scripts, which need the stack of the thread.
+        /// The number of nested Swift calls into scripts, which consume the thread's stack.
         var nativeDepth = 0
-        /// A coroutine yields: the error that is on its way ends at `resume`.
+        /// True during a yield, which propagates as an error that `resume` catches.
         var isYielding = false
         let globals: LuaTable
         /// The metatable of all strings.
@@ -41,7 +41,7 @@ struct Machine {
     @inline(__always)
     var stack: UnsafeMutablePointer<LuaValue> { coroutine.pointee.stack }
 
-    /// The first free place of the stack, for native functions and metamethods.
+    /// The first free slot of the stack, for native functions and metamethods.
     var top: Int {
         @inline(__always) get { coroutine.pointee.top }
         @inline(__always) nonmutating set { coroutine.pointee.top = newValue }
@@ -116,7 +116,7 @@ struct Machine {
             let frame = coroutine.pointee.frames + index
             if level == 1 { return frame }
             level -= 1
-            // A function that was replaced by a tail call still counts, but nobody knows its place.
+            // A function that was replaced by a tail call still counts, but its position is unknown.
             if level <= Int(frame.pointee.tailCalls) { return nil }
             level -= Int(frame.pointee.tailCalls)
             index -= 1
@@ -153,7 +153,7 @@ struct Machine {
         LuaError(LuaValue(heap.string(position(level: level) + text)), line: currentLine)
     }
 
-    /// What an error has to undo to continue here.
+    /// The state to restore when an error is caught.
     struct Mark {
         fileprivate let frames: Int
         fileprivate let top: Int

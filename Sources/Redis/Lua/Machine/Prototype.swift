@@ -1,11 +1,11 @@
 /// The code of one function of a script. It never changes, so any number of threads may run it.
 // Nothing in it changes after `init`.
 final class Prototype: @unchecked Sendable {
-    /// What the interpreter reads, without references that would have to be counted.
+    /// What the interpreter reads, without reference counting.
     struct Body {
         let code: UnsafePointer<Instruction>
         let codeCount: Int
-        /// Behind the last constant: constant 0 is at -1, constant 1 at -2, as operands have it.
+        /// Points past the last constant: constant 0 is at -1, constant 1 at -2, as operands have it.
         let constants: UnsafeMutablePointer<LuaValue>
         let constantCount: Int
         let children: UnsafeMutablePointer<UnsafePointer<Body>>
@@ -36,7 +36,7 @@ final class Prototype: @unchecked Sendable {
     let upvalueNames: [[UInt8]]
     let locals: [LocalVariable]
     let lines: [Int32]
-    /// As it stands in messages: `user_script`.
+    /// The chunk name for error messages, such as `user_script`.
     let chunk: String
     private let children: [Prototype]
 

@@ -1,4 +1,4 @@
-/// `bit`: operations on 32 bits. Their results are numbers with a sign.
+/// `bit`: operations on 32 bits. Their results are signed.
 package enum BitLibrary {
     package static let module = LuaEnvironment.Module(
         "bit",
@@ -22,7 +22,7 @@ package enum BitLibrary {
 
     /// Returns the lowest bits of a number, rounded to an integer.
     private static func bits(_ call: LuaCall, _ index: Int) throws(LuaError) -> UInt32 {
-        // The sum has no room for a fraction, so that its lowest bits are those of the integer.
+        // The sum has no bits left for a fraction, so that its lowest bits are those of the integer.
         UInt32(truncatingIfNeeded: (try call.number(index) + 0x1.8p52).bitPattern)
     }
 
@@ -43,7 +43,7 @@ package enum BitLibrary {
         `return`(call, operation(value, try bits(call, 1) & 31))
     }
 
-    /// Writes so many digits, in capitals if their number is negative.
+    /// Formats the given number of hexadecimal digits, in upper case if that number is negative.
     private static func hexadecimal(_ call: LuaCall) throws(LuaError) {
         var rest = try bits(call, 0)
         let count = call.count < 2 ? 8 : Int(Int32(bitPattern: try bits(call, 1)))

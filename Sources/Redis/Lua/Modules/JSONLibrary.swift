@@ -67,7 +67,7 @@ package enum JSONLibrary {
 
     // MARK: Settings
 
-    // Each function changes a setting if it gets a value, and returns what holds then.
+    // Each function changes a setting if it gets a value, and returns the resulting value.
 
     private static func checkCount(_ call: LuaCall, _ count: Int) throws(LuaError) {
         if call.count > count { throw call.argumentError(count, "found too many arguments") }
@@ -88,7 +88,7 @@ package enum JSONLibrary {
         if !call[index].isNil {
             let value = Int(Int32(truncatingIfNeeded: try call.integer(index)))
             guard range.contains(value) else {
-                // Redis speaks of the first argument, whichever it is.
+                // Redis always blames the first argument.
                 throw call.argumentError(0, "expected integer between \(range.lowerBound) and \(range.upperBound)")
             }
             try settings.set(setting, value, call)

@@ -1,9 +1,9 @@
-/// Reads a value that is written as JSON, however deep it is nested. A zero ends the text.
+/// Parses a JSON value of any nesting depth. A NUL byte ends the input.
 struct JSONReader {
     /// A table that still lacks values.
     private struct Container {
         let table: LuaTable
-        /// Of the value that comes next. Nil: it is an array.
+        /// The key of the next value. Nil for an array.
         var key: LuaString?
     }
 

@@ -1,4 +1,4 @@
-/// Cuts JSON into its tokens.
+/// Splits JSON into tokens.
 struct JSONScanner {
     enum Token {
         case objectStart, objectEnd, arrayStart, arrayEnd, colon, comma, end
@@ -37,9 +37,9 @@ struct JSONScanner {
     private let text: UnsafeBufferPointer<UInt8>
     /// Numbers may be hexadecimal, infinite, or written in other ways that C can read and JSON does not have.
     private let allowsInvalidNumbers: Bool
-    /// Behind the last token.
+    /// The position after the last token.
     private(set) var position = 0
-    /// Where the last token begins, or where it has a mistake.
+    /// Where the last token begins, or where its error is.
     private(set) var start = 0
 
     init(_ call: LuaCall, _ text: UnsafeBufferPointer<UInt8>, allowsInvalidNumbers: Bool) {
@@ -48,7 +48,7 @@ struct JSONScanner {
         self.allowsInvalidNumbers = allowsInvalidNumbers
     }
 
-    /// Zero behind the end.
+    /// Returns zero past the end.
     @inline(__always)
     private func byte(_ index: Int) -> UInt8 { index < text.count ? text[index] : 0 }
 
@@ -94,7 +94,7 @@ struct JSONScanner {
         return .mistake(text)
     }
 
-    /// True if a word is at the position, or so many bytes behind it.
+    /// True if a word is at the position, or `offset` bytes after it.
     private func hasWord(_ word: StaticString, after offset: Int = 0, ignoresCase: Bool = false) -> Bool {
         for index in 0..<word.utf8CodeUnitCount {
             let byte = byte(position + offset + index)
@@ -114,7 +114,7 @@ struct JSONScanner {
         let end = numberEnd()
         guard end > position else { return mistake("invalid number") }
         try call.charge((end - position) / 4)
-        // "Not a number" may have letters in parentheses, which mean nothing.
+        // NaN may be followed by characters in parentheses, which are ignored.
         let digits = UnsafeBufferPointer(rebasing: text[position..<end])
         let value = digits.last == UInt8(ascii: ")") ? Double.nan : NumberText.number(digits)
         guard let value else { return mistake("invalid number") }
@@ -122,7 +122,7 @@ struct JSONScanner {
         return .value(LuaValue(value))
     }
 
-    /// True for what C reads as a number although it is none in JSON, as far as the first letters tell.
+    /// True if the first characters start a number that C accepts but JSON does not.
     private var isInvalidNumber: Bool {
         if byte(position) == UInt8(ascii: "+") { return true }
         let offset = byte(position) == UInt8(ascii: "-") ? 1 : 0
@@ -233,7 +233,7 @@ struct JSONScanner {
         }
     }
 
-    /// Returns the character of an escape, or of two that belong together, and the bytes that it takes.
+    /// Returns the character of an escape, or of a surrogate pair, and the bytes that it takes.
     private func escapedScalar() -> (Unicode.Scalar, count: Int)? {
         guard let first = hexadecimal(position + 2) else { return nil }
         if let scalar = Unicode.Scalar(first) { return (scalar, 6) }

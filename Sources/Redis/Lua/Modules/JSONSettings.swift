@@ -22,7 +22,7 @@ struct JSONSettings {
     /// Has the number of each setting that was changed. Nil: none was.
     private var table: LuaTable?
 
-    /// Stands before the table among the values that a run keeps. Scripts and hosts have no such value.
+    /// A sentinel that precedes the table among the values that a run keeps. Scripts and hosts have no such value.
     private static let mark = LuaValue(userdata: .max)
 
     init(_ call: LuaCall) {

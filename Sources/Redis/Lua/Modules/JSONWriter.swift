@@ -1,4 +1,4 @@
-/// Writes values as JSON, however deep they are nested.
+/// Writes values as JSON, however deeply they are nested.
 struct JSONWriter {
     /// A table that is being written.
     private struct Container {
@@ -103,7 +103,7 @@ struct JSONWriter {
     private func arrayCount(_ table: LuaTable) throws(LuaError) -> Int {
         var (count, largest, place) = (0, 0, 0)
         while let (key, _, after) = table.next(from: place) {
-            // Keys that are no index of an array are too large for C's integers, too.
+            // Keys that are not array indices are too large for C's integers, too.
             let index = key.number.map(LuaTable.index) ?? 0
             guard index > 0 else {
                 try call.charge(count)

@@ -30,12 +30,12 @@ package enum MessagePackLibrary {
         call.return(try call.string(writer.result))
     }
 
-    /// Returns the values from `offset` on. With a limit or an offset, the place behind them comes first, which is -1
+    /// Returns the values from `offset` on. With a limit or an offset, the position after them comes first, which is -1
     /// at the end.
     private static func unpack(_ call: LuaCall, limit: Int, offset: Int) throws(LuaError) {
         let data = try call.string(0).buffer
         guard offset >= 0, limit >= 0 else {
-            // Redis shows the length of the input where it speaks of the limit.
+            // Redis's message shows the input's length in place of the limit.
             let (offset, length) = (Int32(truncatingIfNeeded: offset), Int32(truncatingIfNeeded: data.count))
             throw call.error("Invalid request to unpack with offset of \(offset) and limit of \(length).")
         }

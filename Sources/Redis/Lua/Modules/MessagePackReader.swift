@@ -1,4 +1,4 @@
-/// Reads values that are written as MessagePack, however deep they are nested.
+/// Reads values that are written as MessagePack, however deeply they are nested.
 struct MessagePackReader {
     /// A table that still lacks values.
     private struct Container {
@@ -105,7 +105,7 @@ struct MessagePackReader {
         case 0xca: return .value(LuaValue(Double(Float(bitPattern: UInt32(try unsigned(4))))))
         case 0xcb: return .value(LuaValue(Double(bitPattern: try unsigned(8))))
         case 0xcc...0xcf:
-            // Redis takes the largest ones for negative numbers.
+            // Redis reads the largest ones as negative numbers.
             return .value(LuaValue(Int(truncatingIfNeeded: try unsigned(1 << Int(type - 0xcc)))))
         case 0xd0...0xd3:
             let size = 1 << Int(type - 0xd0)

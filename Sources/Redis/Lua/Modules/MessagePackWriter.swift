@@ -3,7 +3,7 @@ struct MessagePackWriter {
     private let call: LuaCall
     private(set) var result: [UInt8] = []
 
-    /// Tables within so many others are written as nil, which also ends those that contain themselves.
+    /// Tables nested deeper than this are written as nil, which also breaks cycles.
     private static let depthMax = 16
 
     init(_ call: LuaCall) { self.call = call }
@@ -32,7 +32,7 @@ struct MessagePackWriter {
     }
 
     private mutating func write(_ number: Double) {
-        // 2^63 is no integer here, and neither is what is not a number.
+        // Neither 2^63 nor NaN counts as an integer.
         if number >= -0x1p63, number < 0x1p63, Double(Int64(number)) == number { return write(Int64(number)) }
         let short = Float(number)
         if Double(short) == number {

@@ -1,6 +1,6 @@
 /// The bytes of numbers, in either order.
 enum NumberBytes {
-    /// "Not a number" has the bits that calculations have on x86, whatever the processor.
+    /// NaN always gets the bit pattern that x86 produces, whatever the processor.
     static func bits(_ number: Double) -> UInt64 { number.isNaN ? 0xfff8 << 48 : number.bitPattern }
 
     static func bits(_ number: Float) -> UInt32 { number.isNaN ? 0xffc0 << 16 : number.bitPattern }

@@ -3,7 +3,7 @@
 enum StackLimit {
     private static let max = 8000
 
-    /// True if so many values more fit behind those that are there.
+    /// True if `count` more values fit on top of `used`.
     static func hasRoom(for count: Int, behind used: Int) -> Bool { used + count <= max }
 
     static func require(_ count: Int, behind used: Int, _ call: LuaCall, _ text: String) throws(LuaError) {

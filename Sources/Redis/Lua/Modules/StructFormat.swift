@@ -1,6 +1,6 @@
 /// Reads the format of the functions of `struct`, option by option.
 struct StructFormat {
-    /// One option, with what the number behind it has changed.
+    /// One option, including the effect of its numeric suffix.
     struct Option {
         let letter: UInt8
         /// In bytes. 0: the value decides, or there is none.
@@ -20,7 +20,7 @@ struct StructFormat {
         text = try call.string(0).buffer
     }
 
-    /// Returns nil at the end, which may be a zero.
+    /// Returns nil at the end of the format or at a NUL byte.
     mutating func next() throws(LuaError) -> Option? {
         guard position < text.count, text[position] != 0 else { return nil }
         try call.charge(2)
@@ -57,14 +57,14 @@ struct StructFormat {
         return number
     }
 
-    /// Returns the bytes that are left out before an option, so that it begins at a multiple of its size.
+    /// Returns the padding before an option, so that it begins at a multiple of its size.
     func padding(before option: Option, at place: Int) -> Int {
         if option.size == 0 || option.letter == UInt8(ascii: "c") { return 0 }
         let size = min(option.size, alignment)
         return (size - (place & (size - 1))) & (size - 1)
     }
 
-    /// Follows an option that stands for no value.
+    /// Applies an option that has no value.
     mutating func control(_ option: Option) throws(LuaError) {
         switch UnicodeScalar(option.letter) {
         case " ": break

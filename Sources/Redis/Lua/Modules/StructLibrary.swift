@@ -1,4 +1,4 @@
-/// `struct`: values in the bytes that programs in C have for them, on a machine with 64 bits.
+/// `struct`: packs and unpacks values in the C layout of a 64-bit machine.
 package enum StructLibrary {
     package static let module = LuaEnvironment.Module("struct", ["pack": pack, "size": size, "unpack": unpack])
 
@@ -28,7 +28,7 @@ package enum StructLibrary {
                 NumberBytes.append(bits, isBigEndian: format.isBigEndian, to: &result)
             case "c", "s":
                 let string = try string(call, argument)
-                // Redis names the argument behind the string.
+                // Redis names the argument after the string.
                 if string.count < option.size { throw call.argumentError(argument + 1, "string too short") }
                 let count = option.size == 0 ? string.count : option.size
                 try call.charge(count / 16)
@@ -55,12 +55,12 @@ package enum StructLibrary {
         return try call.string(index)
     }
 
-    /// Redis finds a nil of its own behind the last argument.
+    /// Redis finds a nil of its own after the last argument.
     private static func missing(_ call: LuaCall, _ index: Int, _ expected: String) -> LuaError {
         call.argumentError(index, "\(expected) expected, got nil")
     }
 
-    /// Returns what a processor of the x86 family makes of numbers without a fraction, those out of range included.
+    /// Converts to an integer as x86 does, including for numbers out of range.
     private static func integer(_ number: Double) -> UInt64 {
         if number >= 0x1p63 { return number < 0x1p64 ? UInt64(number) : 0 }
         return number >= -0x1p63 ? UInt64(bitPattern: Int64(number)) : 1 << 63
@@ -123,7 +123,7 @@ package enum StructLibrary {
         value.number ?? value.string.flatMap { NumberText.number($0.buffer) }
     }
 
-    /// Extends the sign. For sizes of more than 8 bytes it stands where the shift of an x86 processor finds it.
+    /// Sign-extends the value. For sizes above 8 bytes, the shift count wraps as it does on x86.
     private static func signed(_ bits: UInt64, size: Int) -> Double {
         let mask = UInt64.max &<< UInt64(truncatingIfNeeded: size * 8 - 1)
         return Double(Int64(bitPattern: bits & mask != 0 ? bits | mask : bits))
@@ -140,7 +140,7 @@ package enum StructLibrary {
             if option.letter == UInt8(ascii: "c"), option.size == 0 {
                 throw call.argumentError(0, "option 'c0' has no fixed size")
             }
-            // Here, unlike in the other functions, letters without a meaning are no mistake.
+            // Here, unlike in the other functions, unknown letters are not an error.
             if !Lexer.isLetterOrDigit(option.letter) { try format.control(option) }
             place += option.size
         }

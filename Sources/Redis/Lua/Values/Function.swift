@@ -3,7 +3,7 @@ struct Function {
     /// Followed by one reference to an upvalue for each that the prototype names.
     struct ClosureBody {
         var header: ObjectHeader
-        /// For `tostring`; 0: not asked yet.
+        /// For `tostring`; 0: not assigned yet.
         var name = 0
         /// The script that it belongs to lives as long as the run.
         let prototype: UnsafePointer<Prototype.Body>
@@ -11,7 +11,7 @@ struct Function {
 
     struct NativeBody {
         var header: ObjectHeader
-        /// For `tostring`; 0: not asked yet.
+        /// For `tostring`; 0: not assigned yet.
         var name = 0
         /// What a function of a run keeps for itself, such as the coroutine of `coroutine.wrap`.
         var kept: LuaValue
@@ -72,7 +72,7 @@ struct Function {
     }
 }
 
-/// A local variable that closures use. It is in the stack as long as its block runs, and moves behind this object
+/// A local variable that closures use. It is in the stack as long as its block runs, and moves into this object
 /// afterwards.
 enum Upvalue {
     struct Body {

@@ -23,14 +23,14 @@ struct ObjectHeader {
 /// What tables, functions and coroutines begin with.
 struct NamedObject {
     var header: ObjectHeader
-    /// For `tostring`; 0: not asked yet.
+    /// For `tostring`; 0: not assigned yet.
     var name: Int
 }
 
 /// The objects of one run. They are freed together at its end, and those that the script cannot reach any more when
 /// their bytes have doubled.
 ///
-/// Bytes are counted as they are asked for, so every replica counts the same and collects at the same places.
+/// Bytes are counted as they are requested, so every replica counts the same and collects at the same points.
 struct Heap {
     /// Objects get numbers for `tostring`, which differ between those of the library, of an interpreter and of a run.
     enum Owner: Int {
@@ -43,7 +43,7 @@ struct Heap {
         let owner: Owner
         var newest: UnsafeMutablePointer<ObjectHeader>?
         var bytes = 0
-        /// The next safe place collects if there are more bytes than this.
+        /// The next safe point collects if there are more bytes than this.
         var threshold = Heap.firstThreshold
         var limit = Int.max
         /// For `tostring` of tables, functions and coroutines.
@@ -70,7 +70,7 @@ struct Heap {
 
     // MARK: Making objects
 
-    /// Returns room for an object of `size` bytes, which the caller initializes with the header it gets.
+    /// Returns space for an object of `size` bytes, which the caller initializes with the header it gets.
     @inline(__always)
     func allocate(_ size: Int, _ kind: ObjectHeader.Kind) -> (UnsafeMutableRawPointer, ObjectHeader) {
         let raw = UnsafeMutableRawPointer.allocate(byteCount: size, alignment: 8)
@@ -212,7 +212,8 @@ struct Heap {
         kept?.pointee.next = nil
         body.pointee.newest = first
         let bytes = body.pointee.bytes
-        // Beyond half of what is left, natives that need much at once would meet the limit because of garbage.
+        // With a threshold above half of the remaining memory, garbage could make a large native allocation hit the
+        // limit.
         body.pointee.threshold = min(
             max(Heap.firstThreshold, bytes * 2),
             bytes + max(0, body.pointee.limit - bytes) / 2

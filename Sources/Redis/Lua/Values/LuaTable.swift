@@ -1,7 +1,7 @@
 /// A table: the values of 1, 2, 3 … in an array, and all other entries in the order in which their keys were added.
 ///
 /// The order of `next` therefore depends on what the script did, and on nothing else. An entry whose value is nil keeps
-/// its place until the entries need more room, so a script may remove entries while it walks over them.
+/// its position until the entries need more space, so a script may remove entries while it walks over them.
 package struct LuaTable {
     struct Entry {
         var key: LuaValue
@@ -13,7 +13,7 @@ package struct LuaTable {
 
     struct Body {
         var header: ObjectHeader
-        /// For `tostring`; 0: not asked yet.
+        /// For `tostring`; 0: not assigned yet.
         var name = 0
         let heap: Heap
         var metatable: UnsafeMutablePointer<Body>?
@@ -160,9 +160,9 @@ package struct LuaTable {
         return UInt32(truncatingIfNeeded: LuaString.mix(bits))
     }
 
-    // MARK: Walking
+    // MARK: Iteration
 
-    /// Returns the place behind that of `key`, or nil if there is no such key. Nil stands before the first place.
+    /// Returns the position after `key`, or nil if there is no such key. A nil key starts the iteration.
     func place(after key: LuaValue) -> Int? {
         if key.isNil { return 0 }
         if key.isNumber {
@@ -173,7 +173,7 @@ package struct LuaTable {
         return body.pointee.arrayCount + (entry - entries) + 1
     }
 
-    /// Returns the first key and value at `place` or behind it, and the place behind them.
+    /// Returns the first key and value at `place` or after it, and the position after them.
     func next(from place: Int) -> (key: LuaValue, value: LuaValue, place: Int)? {
         var place = place
         let count = body.pointee.arrayCount
@@ -201,7 +201,7 @@ package struct LuaTable {
 
     // MARK: Writing
 
-    /// Without metamethods (`rawset`). The key must not be nil or "not a number", and the table not read-only.
+    /// Without metamethods (`rawset`). The key must not be nil or NaN, and the table not read-only.
     func set(_ key: LuaValue, _ value: LuaValue) {
         assert(!isReadOnly, "the table is read-only")
         assert(!key.isNil && !(key.isNumber && key.asNumber.isNaN), "the key cannot be found again")
@@ -221,7 +221,7 @@ package struct LuaTable {
         setEntry(key, value)
     }
 
-    /// Sets a value if that needs neither room nor a metamethod. Returns false if it does.
+    /// Sets a value if that needs neither an allocation nor a metamethod. Returns false if it does.
     @inline(__always)
     func setInPlace(_ key: LuaValue, _ value: LuaValue) -> Bool {
         if isReadOnly { return false }
@@ -246,7 +246,8 @@ package struct LuaTable {
         body.pointee.arrayCount = count + 1
     }
 
-    /// The array has grown, perhaps up to keys that were added before. No entry with a value has the key behind it.
+    /// The array has grown and may now reach integer keys in the hash part. Moves them, so that no live entry has the
+    /// key that directly follows the array.
     private func moveEntriesToArray() {
         while let value = takeEntry(body.pointee.arrayCount + 1) { append(value) }
     }
@@ -306,7 +307,7 @@ package struct LuaTable {
         return capacity
     }
 
-    /// Drops entries without a value, and doubles the room if that frees less than a quarter of it.
+    /// Drops entries without a value, and doubles the capacity if that frees less than a quarter of it.
     private func makeRoom() {
         var live = 0
         for place in 0..<body.pointee.entryCount where !body.pointee.entries.unsafelyUnwrapped[place].value.isNil {

@@ -31,7 +31,7 @@ package struct LuaValue: BitwiseCopyable, Sendable {
 
     // MARK: Tags
 
-    /// Everything below is a number. Processors give 0xFFF8… or 0x7FF8… for what is not a number.
+    /// Everything below is a number. Processors give 0xFFF8… or 0x7FF8… for NaN.
     static let firstTagged: UInt64 = 0xfff9 << 48
     private static let userdataTag: UInt64 = 0xfffa
     private static let stringTag: UInt64 = 0xfffb
@@ -46,7 +46,7 @@ package struct LuaValue: BitwiseCopyable, Sendable {
 
     // MARK: Making values
 
-    /// The sign and the payload of what is not a number depend on the processor, and are lost here.
+    /// The sign and the payload of NaN depend on the processor, and are lost here.
     @inline(__always)
     package init(_ number: Double) {
         bits = number.isNaN ? 0x7ff8 << 48 : number.bitPattern

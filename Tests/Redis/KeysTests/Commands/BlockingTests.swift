@@ -27,7 +27,7 @@ import Testing
         #expect(redis("LRANGE l 0 -1") == #"["d"]"#)
     }
 
-    @Test("what is there is taken at once, from the first key that has something")
+    @Test("available elements are popped immediately, from the first non-empty key")
     mutating func atOnce() {
         _ = redis("RPUSH b 1 2 3")
         redis.client = 1
@@ -60,7 +60,7 @@ import Testing
         for key in ["a", "b", "c"] { #expect(redis("LLEN \(key)") == "0") }
     }
 
-    @Test("a circle of moves ends when nobody waits any more")
+    @Test("a cycle of moves ends when nobody waits any more")
     mutating func circle() {
         wait(1, "BLMOVE a b LEFT LEFT 0")
         wait(2, "BLMOVE b a LEFT LEFT 0")
@@ -132,7 +132,7 @@ import Testing
         #expect(redis.served() == [#"4: ["l", "x"]"#])
     }
 
-    @Test("looking again and finding nothing costs a waiter neither its place nor its deadline")
+    @Test("a retry that finds nothing costs a waiter neither its position nor its deadline")
     mutating func retry() {
         wait(1, "BLPOP l 1")
         wait(2, "BLPOP l 1")
@@ -174,7 +174,7 @@ import Testing
         #expect(redis.keys.served.map(\.reply) == [Array("_\r\n".utf8), Array("*-1\r\n".utf8)])
     }
 
-    @Test("timeouts that are none")
+    @Test("invalid timeouts are refused")
     mutating func badTimeouts() {
         redis.client = 1
         #expect(redis("BLPOP l -1") == "ERR timeout is negative")

@@ -43,7 +43,7 @@ import Testing
         #expect(redis("DBSIZE") == "0")
     }
 
-    @Test("a copy and its original go their own ways")
+    @Test("a copy and its original are independent")
     func copies() {
         var redis = KeyspaceSession()
         _ = redis("RPUSH a 1 2 3")
@@ -85,7 +85,7 @@ import Testing
         #expect(redis("EXISTS a") == "0")
     }
 
-    @Test("a key past its deadline is missing for everybody, and goes when somebody looks for it")
+    @Test("an expired key is invisible to all commands, and is removed on access")
     func due() throws {
         var redis = KeyspaceSession()
         try redis.keys.configurationSet("notify-keyspace-events", "KEx")
@@ -138,7 +138,7 @@ import Testing
         #expect(redis("RANDOMKEY").count > 3)
     }
 
-    @Test("OBJECT and MEMORY say what a client would hear from Redis")
+    @Test("OBJECT and MEMORY reply as Redis does")
     func object() {
         var redis = KeyspaceSession()
         _ = redis("SET n 12")

@@ -15,7 +15,7 @@ import Testing
         return redis
     }
 
-    @Test("scores, places, distances and geohashes are those of Redis 7.0.15")
+    @Test("scores, locations, distances and geohashes are those of Redis 7.0.15")
     func places() {
         var redis = make()
         #expect(redis("ZSCORE s Palermo") == "\"3479099956230698\"")
@@ -94,7 +94,7 @@ import Testing
         )
     }
 
-    @Test("searches store places or distances, and remove the target when nothing is found")
+    @Test("searches store locations or distances, and remove the target when nothing is found")
     func storing() throws {
         var redis = make()
         try redis.keys.configurationSet("notify-keyspace-events", "KEA")
@@ -119,7 +119,7 @@ import Testing
         )
     }
 
-    @Test("searches refuse what Redis refuses, with its words")
+    @Test("searches refuse what Redis refuses, with the same messages")
     func searchErrors() {
         var redis = make()
         let with = "is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
@@ -186,7 +186,7 @@ import Testing
         }
     }
 
-    @Test("of members at the same place, a count takes those that Redis 7.0.15 takes")
+    @Test("of members at the same location, a count takes those that Redis 7.0.15 takes")
     func ties() {
         var redis = KeyspaceSession()
         for number in 0..<60 { _ = redis("GEOADD g \(number % 3) \(number % 2) m\(number)") }
@@ -199,7 +199,7 @@ import Testing
         )
     }
 
-    @Test("any score of a sorted set stands for the place that Redis makes of it")
+    @Test("any sorted set score decodes to the same location as in Redis")
     func foreignScores() {
         var redis = KeyspaceSession()
         _ = redis("ZADD s 1 one -5 neg inf inf -inf ninf 1e300 huge 1.5e19 big -9.3e18 b3 4503599627370496 edge")

@@ -37,7 +37,7 @@ import Testing
         #expect(list(redis.keys) != before)
     }
 
-    @Test("deadlines are set under conditions, told, and cleared", arguments: limits)
+    @Test("deadlines are set under conditions, reported, and cleared", arguments: limits)
     func commands(limit: Int64) {
         var redis = session(limit)
         let now = redis.keys.now
@@ -175,7 +175,7 @@ import Testing
         #expect(redis.keys.databases[0].hashDeadlines.isEmpty)
     }
 
-    @Test("fields leave in time without being asked for, a bounded number at once, and hashes with their last field")
+    @Test("fields expire actively in bounded steps, and a hash is deleted with its last field")
     func active() {
         var redis = session()
         for number in 0..<300 { _ = redis("HSET h f\(number) v") }
@@ -248,7 +248,7 @@ import Testing
         let content = [25] + [UInt8](repeating: 0, count: 8) + [UInt8(listpack.count)] + listpack
         #expect(restore(RedisDump.sealed(content, 12)) == "OK")
         #expect(redis("HPEXPIRETIME k FIELDS 2 a b") == "[\(deadline), -1]")
-        // Deadlines that cannot be, a field that is there twice, and no fields.
+        // Invalid deadlines, a duplicate field, and no fields.
         let first = [UInt8](repeating: 0xff, count: 8)
         let rows: [[UInt8]] = [[1, 1, 1, 97, 1, 98], [2, 0, 1, 97, 1, 98, 0, 1, 97, 1, 98], [0]]
         for row in rows { #expect(restore(RedisDump.sealed([24] + first + row, 12)) == "ERR Bad data format") }

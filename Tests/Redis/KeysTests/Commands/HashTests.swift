@@ -5,7 +5,7 @@ import Testing
 
 /// Replies are those of redis-server 7.0.15.
 @Suite struct HashTests {
-    @Test("fields are set, read and deleted; the key goes with its last field")
+    @Test("fields are set, read and deleted; the key is deleted with its last field")
     func fields() {
         var redis = KeyspaceSession()
         redis.keys.configuration.notifications = [.all, .new, .keyevent]
@@ -138,7 +138,7 @@ import Testing
                 return again
             }
             #expect(again.byteEstimate == hash.byteEstimate)
-            // What comes after must be the same too: places, and the table that a small one becomes.
+            // What comes after must be the same too: positions, and the table that a small one becomes.
             for number in 2000..<2200 {
                 hash.set(Decimal.bytes(of: Int64(number)), [1], configuration)
                 again.set(Decimal.bytes(of: Int64(number)), [1], configuration)

@@ -5,7 +5,7 @@ import Testing
 
 /// Replies are those of redis-server 7.0.15.
 @Suite struct ListTests {
-    @Test("pushes and pops at both ends, with counts; the key goes with its last element")
+    @Test("pushes and pops at both ends, with counts; the key is deleted with its last element")
     func ends() {
         var redis = KeyspaceSession()
         redis.keys.configuration.notifications = [.all, .new, .keyevent]
@@ -89,7 +89,7 @@ import Testing
         #expect(redis("LMOVE a b UP LEFT") == "ERR syntax error")
         _ = redis.notifications()
         #expect(redis("RPOPLPUSH a c") == #""2""#)
-        // The push is told first, as in Redis.
+        // The push is notified first, as in Redis.
         #expect(redis.notifications() == ["lpush c", "rpop a", "del a"])
         #expect(redis("LMPOP 3 none b c LEFT COUNT 5") == #"["b", ["1", "3"]]"#)
         #expect(redis("LMPOP 1 none RIGHT") == "nil")
@@ -113,7 +113,7 @@ import Testing
         #expect(redis("HGET h f") == #""v""#)
     }
 
-    @Test("a list that is read back from a snapshot is equal, and cut bytes are refused")
+    @Test("a list that is read back from a snapshot is equal, and truncated input is refused")
     func snapshot() throws {
         var list = ListValue(seed: 0)
         for number in 0..<100 { list.push(Array(repeating: UInt8(number), count: number * 7 % 50), .head) }

@@ -4,7 +4,7 @@ import Testing
 @testable import Keys
 
 /// Cursors as clients keep them: a double holds whole numbers up to 2^53.
-@Suite("Cursors of SCAN and its like") struct ScanCursorTests {
+@Suite("Cursors of SCAN and related commands") struct ScanCursorTests {
     private static let makers: [(command: String, fill: @Sendable (Int) -> String)] = [
         ("SCAN #", { "SET element\($0) 1" }), ("HSCAN k #", { "HSET k element\($0) 1" }),
         ("SSCAN k #", { "SADD k element\($0)" }), ("ZSCAN k #", { "ZADD k 1 element\($0)" }),
@@ -18,7 +18,7 @@ import Testing
     }
 
     @Test(
-        "every cursor is below 2^53, and a walk gives all that is there from its beginning to its end",
+        "every cursor is below 2^53, and a scan returns everything that exists throughout it",
         arguments: 0..<4
     )
     func walks(_ row: Int) throws {
@@ -39,7 +39,7 @@ import Testing
         #expect((0..<3000).allSatisfy { seen.contains("element\($0)") })
     }
 
-    @Test("a walk goes on when its keys change to an owner of version 0.1.0, or from one")
+    @Test("a scan continues when ownership moves to or from a node of version 0.1.0")
     func versions() throws {
         var redis = KeyspaceSession()
         for number in 0..<3000 { _ = redis("SET element\(number) 1") }
@@ -54,7 +54,7 @@ import Testing
                         seen.formUnion(elements)
                         cursor = following
                     } else {
-                        // That one takes any number for a place, but for the bits of the partition.
+                        // That version reads any number as a position, ignoring the partition bits.
                         cursor = keys.scan(cursor & ~0xffff, 50) {
                             seen.insert(String(decoding: keys.key(at: $0), as: UTF8.self))
                         }
@@ -66,7 +66,7 @@ import Testing
         }
     }
 
-    @Test("cursors name the places that they were made of, and leave 16 bits to the partition")
+    @Test("cursors name the positions that they were made of, and leave 16 bits to the partition")
     func places() {
         var random = Xoshiro256(seed: 3)
         for _ in 0..<10_000 {

@@ -19,7 +19,7 @@ struct SetTests {
         #expect(redis("SADD") == "ERR wrong number of arguments for 'sadd' command")
     }
 
-    @Test("a set goes with its last member, and events are those of Redis")
+    @Test("a set is deleted with its last member, and events are those of Redis")
     func events() {
         var redis = KeyspaceSession()
         redis.keys.configuration.notifications = KeyNotification.Kind(text: "KEA") ?? []
@@ -120,7 +120,7 @@ struct SetTests {
     }
 
     @Test(
-        "a set that is made of many members at once is the one that has got them one by one",
+        "a set built in bulk equals one built member by member",
         arguments: 1...20 as ClosedRange<UInt64>
     )
     func together(seed: UInt64) {

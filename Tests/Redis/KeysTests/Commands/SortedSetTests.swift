@@ -126,7 +126,7 @@ struct SortedSetTests {
         #expect(redis("ZUNION 1 b WEIGHTS x") == "ERR weight value is not a float")
     }
 
-    @Test("who waits for a sorted set is served in order, and a key of another type leaves it waiting")
+    @Test("clients blocked on a sorted set are served in order, and a key of another type does not wake them")
     func blocking() {
         var redis = KeyspaceSession()
         redis.client = 1
@@ -142,7 +142,7 @@ struct SortedSetTests {
         redis.client = nil
         #expect(redis("BZPOPMAX b 0") == "nil")
 
-        // A wait that is looked at in vain does not begin anew.
+        // A retry that finds nothing does not restart the timeout.
         redis.keys.now += 900
         _ = redis("SADD b x")
         _ = redis("SREM b x")
@@ -151,7 +151,7 @@ struct SortedSetTests {
         #expect(redis.served() == ["3: nil"])
     }
 
-    @Test("a sorted set that was read back from a snapshot is the same, and cut bytes are refused")
+    @Test("a sorted set that was read back from a snapshot is the same, and truncated input is refused")
     func snapshot() throws {
         var set = SortedTable(seed: 9)
         for number in 0..<300 { set.set(Decimal.bytes(of: Int64(number * 31 % 300)), Double(number % 7)) }

@@ -96,7 +96,7 @@ import Testing
         #expect(redis(line).hasPrefix(error))
     }
 
-    @Test("a group whose reads come as Redis tells its replicas of them has the same lag")
+    @Test("a group has the same lag when its reads arrive as Redis replicates them")
     func replicatedReads() {
         var (redis, replica, old) = (KeyspaceSession(), KeyspaceSession(), KeyspaceSession(level: 2))
         func both(_ line: String) {
@@ -142,7 +142,7 @@ import Testing
         #expect(redis("XPENDING s g (1 (4-0 9") == #"[["2-0", "b", 0, 1]]"#)
     }
 
-    @Test("XAUTOCLAIM goes on from its cursor, counts what was deleted, and looks ten times at most")
+    @Test("XAUTOCLAIM resumes at its cursor, counts deleted entries, and scans at most ten times COUNT")
     func autoclaim() {
         var redis = session(30)
         _ = redis("XREADGROUP GROUP g a STREAMS s >")
@@ -154,7 +154,7 @@ import Testing
         #expect(redis("XAUTOCLAIM s g b 0 (29 COUNT 1 JUSTID") == #"["0-0", ["30-0"], []]"#)
     }
 
-    @Test("lag and entries-read: known from the beginning, not known behind a hole, known again at its end")
+    @Test("lag and entries-read: known from the beginning, not known after a hole, known again at its end")
     func lag() {
         func shown(_ redis: inout KeyspaceSession) -> String {
             String(
@@ -211,7 +211,7 @@ import Testing
 
     // MARK: Waiting
 
-    @Test("XREADGROUP: the first who waits gets the entry, the next one the next")
+    @Test("XREADGROUP: blocked clients get one entry each, in order of arrival")
     func waiting() {
         var redis = session(1)
         _ = redis("XREADGROUP GROUP g a STREAMS s >")

@@ -8,7 +8,7 @@ import Testing
 @Suite struct StreamTests {
     // MARK: XADD
 
-    @Test("IDs are given from the time, go on from the last one and never back")
+    @Test("generated IDs come from the clock and always increase")
     func automaticIDs() {
         var redis = KeyspaceSession()
         #expect(redis("XADD s * f v") == "\"1700000000000-0\"")
@@ -55,7 +55,7 @@ import Testing
         #expect(redis("XLEN s") == "1")
     }
 
-    @Test("the last ID that there is ends a stream")
+    @Test("nothing can be added after the largest ID")
     func exhausted() {
         var redis = KeyspaceSession()
         _ = redis("XADD s 18446744073709551615-18446744073709551615 f v")
@@ -65,7 +65,7 @@ import Testing
         #expect(redis("XADD q 1-* f v").hasPrefix("ERR The ID specified in XADD"))
     }
 
-    @Test("NOMKSTREAM makes no stream, and a refused XADD neither")
+    @Test("neither NOMKSTREAM nor a refused XADD creates a stream")
     func noStream() {
         var redis = KeyspaceSession()
         #expect(redis("XADD s NOMKSTREAM * f v") == "nil")
@@ -209,7 +209,7 @@ import Testing
         #expect(redis.keys.waiterCount == 0)
     }
 
-    @Test("a blocked XREAD times out with nil, and where nobody can wait at once")
+    @Test("a blocked XREAD times out with nil, immediately if it may not block")
     func readTimesOut() {
         var redis = KeyspaceSession()
         #expect(redis("XREAD BLOCK 100 STREAMS s $") == "nil")
@@ -345,7 +345,7 @@ import Testing
         #expect(bytes[0] == bytes[1])
     }
 
-    @Test("bytes that are no stream are refused, never trapped on")
+    @Test("an invalid stream encoding is refused without trapping")
     func damagedSnapshot() throws {
         var redis = KeyspaceSession()
         redis.keys.configuration.streamNodeMaxEntries = 2

@@ -82,7 +82,7 @@ import Testing
         #expect(redis("TTL n") == "10")
     }
 
-    @Test("decimals are added without an error")
+    @Test("decimals are added without rounding errors")
     func decimals() {
         var redis = KeyspaceSession()
         #expect(redis("INCRBYFLOAT f 0.1") == "\"0.1\"")
@@ -133,7 +133,7 @@ import Testing
         )
     }
 
-    @Test("an append changes the string in place, whatever it weighs, and a snapshot keeps the old one")
+    @Test("an append changes the string in place, whatever its size, and a snapshot keeps the old one")
     func inPlace() {
         var redis = KeyspaceSession()
         _ = redis("SETRANGE s 30000000 x")

@@ -198,7 +198,7 @@ import Testing
     }
 
     @Test(
-        "a table that expects its entries ends like one that has grown with them",
+        "a presized table ends up like one that grew incrementally",
         arguments: [0, 1, 2, 3, 64, 65, 4095, 4096, 4097, 9000]
     )
     func expecting(count: Int) {

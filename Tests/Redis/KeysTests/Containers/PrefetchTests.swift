@@ -3,7 +3,7 @@ import Testing
 
 @testable import Keys
 
-/// What is fetched ahead of the commands of a batch.
+/// Prefetching for the commands of a log entry.
 @Suite struct PrefetchTests {
     private static let relay = RelayID(rawValue: 7)
 
@@ -11,7 +11,7 @@ import Testing
 
     private func command(_ words: [UInt8]...) -> KeyBatch.Item { .command(database: 0, arguments: words) }
 
-    /// A partition that holds `count` keys, with what is written by the way.
+    /// A partition that holds `count` keys.
     private func partition(holding count: UInt64) throws -> KeyPartition {
         var partition = KeyPartition(partition: PartitionID(0))
         var batch = KeyBatch(kind: .commands)
@@ -20,7 +20,7 @@ import Testing
         return partition
     }
 
-    /// One entry; the outcomes of its units.
+    /// One entry; the outcomes of its batches.
     private func apply(
         _ batches: [KeyBatch],
         to partition: inout KeyPartition,
@@ -74,7 +74,7 @@ import Testing
         }
     }
 
-    @Test("what cannot be read is left to who runs it")
+    @Test("prefetching skips what it cannot decode")
     func leavesDamage() throws {
         let large = try partition(holding: 3000)
         var batch = KeyBatch(kind: .commands)
@@ -95,7 +95,7 @@ import Testing
         }
     }
 
-    @Test("units in one entry do what they do in entries of their own", arguments: [1, 2, 3] as [UInt64])
+    @Test("batches in one entry do what they do in entries of their own", arguments: [1, 2, 3] as [UInt64])
     func changesNothing(seed: UInt64) throws {
         var random = Xoshiro256(seed: seed)
         var together = try partition(holding: 3000)

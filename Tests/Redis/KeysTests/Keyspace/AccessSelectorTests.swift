@@ -29,7 +29,7 @@ struct AccessSelectorTests {
             ("+@all ~a* ~b", "mget a b c", .key(at: 3)), ("+mget +@all -mget ~*", "mget a", .command),
             ("+@all %R~in:* %W~out:*", "copy in:1 out:1", nil),
             ("+@all %R~in:* %W~out:*", "copy out:1 in:1", .key(at: 1)),
-            // HEXISTS tells nothing of the content, so any right in the key is enough.
+            // HEXISTS reveals no content, so any permission on the key is enough.
             ("+@all %W~out:*", "hexists out:1 f", nil), ("+@all %W~out:*", "hget out:1 f", .key(at: 1)),
             ("+@all %R~a %W~a", "incr a", nil), ("+object|encoding ~*", "object freq a", .command),
             ("+object|encoding ~*", "object encoding a", nil), ("+@all -object ~*", "object freq a", .command),
@@ -54,7 +54,7 @@ struct AccessSelectorTests {
     }
 
     @Test(
-        "the right to read and to write every key is the right to use all keys",
+        "read and write permission for every key equals permission for all keys",
         arguments: ["%RW~*", "%R~* %W~*", "~a %w~* %r~*"]
     )
     func everyKey(_ rules: String) throws {
@@ -143,7 +143,7 @@ struct AccessSelectorTests {
         }
     }
 
-    @Test("a script for a user calls only what the user may, and another script after it everything")
+    @Test("a script may only call what its user may, and the next script is not affected")
     func scripts() throws {
         var redis = KeyspaceSession()
         let limited = ScriptCaller.limiting([], to: [Array("+@all -incr ~a*".utf8)])

@@ -42,7 +42,7 @@ import Testing
         #expect(pair.owner.encodeSnapshot() == pair.other.encodeSnapshot())
     }
 
-    @Test("nobody gets more than the longest time to live, and the longest prefix decides")
+    @Test("no key gets more than the longest time to live, and the longest prefix decides")
     func longest() {
         var pair = CategoryTests.pair(
             CategoryTests.category("c:", max: CategoryTests.minute),
@@ -79,7 +79,7 @@ import Testing
         pair.other = try KeyPartition(partition: PartitionID(0), snapshot: pair.owner.encodeSnapshot())
         #expect(pair("SET c:b 1") == "OK")
         #expect(pair.owner.encodeSnapshot() == pair.other.encodeSnapshot())
-        // Without categories, the snapshot is one that former programs of this level read.
+        // Without categories, the snapshot is one that earlier builds of this level read.
         pair.log { $0.categories(KeyCategories()) }
         #expect(pair("SET c:b 1") == "OK" && pair.read("PTTL c:b") == "-1")
         pair.other = try KeyPartition(partition: PartitionID(0), snapshot: pair.owner.encodeSnapshot())

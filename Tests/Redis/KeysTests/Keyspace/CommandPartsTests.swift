@@ -62,7 +62,7 @@ import Testing
         #expect(pair.owner.keyspace.parts.isEmpty)
     }
 
-    @Test("a command in parts needs room like any other")
+    @Test("a command in parts needs space like any other")
     func memory() {
         var pair = PartitionPair(level: 2)
         let run = send("SET key \(String(repeating: "x", count: 1000))", ticket: 7, &pair)

@@ -101,7 +101,7 @@ struct EffortTests {
         #expect(!isSlow(script))
     }
 
-    @Test("each slow run that the input does not explain doubles the quick runs that a script owes")
+    @Test("each slow run that the input does not explain doubles the quick runs required of a script")
     mutating func probation() throws {
         let script = "EVAL for_i=1,ARGV[1]*1e6_do_end 0 "
         for owed in [2, 4] {
@@ -132,7 +132,7 @@ struct EffortTests {
         #expect(isSlow("FLUSHALL", limit: 1000))
     }
 
-    @Test("an entry keeps only so much of what it has removed for another thread")
+    @Test("an entry keeps a bounded amount of garbage for another thread to free")
     mutating func garbage() throws {
         try run("RPUSH big " + String(repeating: "x", count: 8 << 20))
         try run("EVAL for_i=1,20_do_redis.call('copy','big','copy','replace')_end 0")

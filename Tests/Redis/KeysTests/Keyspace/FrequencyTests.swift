@@ -9,7 +9,7 @@ import Testing
     func counts() throws {
         var redis = KeyspaceSession()
         #expect(redis("SET before 1") == "OK")
-        // With this factor, chance plays no part.
+        // With this factor, the count is deterministic.
         for (name, value) in [("maxmemory-policy", "allkeys-lfu"), ("lfu-log-factor", "0")] {
             try redis.keys.configurationSet(name, value)
         }
@@ -72,7 +72,7 @@ import Testing
         #expect(redis("OBJECT IDLETIME r") == "77")
     }
 
-    /// The table in redis.conf: the count after so many uses.
+    /// The table in redis.conf: the count after this many uses.
     @Test(
         "the count rises with the logarithm of the uses",
         arguments: [(0, 1000, 255...255), (1, 1000, 38...60), (10, 1000, 14...22), (10, 100_000, 130...155)]

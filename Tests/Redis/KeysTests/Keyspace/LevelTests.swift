@@ -4,7 +4,7 @@ import Testing
 
 @testable import Keys
 
-/// Replicas whose programs know different commands.
+/// Replicas whose versions know different commands.
 @Suite("Feature levels of commands") struct LevelTests {
     private static let next = KeyCommands.all.newestLevel + 1
     private static let frobnicate = Command(
@@ -26,13 +26,13 @@ import Testing
         summary: "",
         subcommands: [Command("xgroup|regroup", since: "9.9.9", arity: 2, summary: "", level: next) { $2.ok() }]
     )
-    /// A program that came after this one, with a command and a subcommand that this one does not know.
+    /// A version that came after this one, with a command and a subcommand that this one does not know.
     private static let newer = KeyCommands(
         Command.onKeys.map { $0.name == "xgroup" ? $0.joined(with: regroup) : $0 } + [frobnicate],
         newestLevel: next
     )
 
-    /// The log of a key partition, applied by replicas of both programs.
+    /// The log of a key partition, applied by replicas of both versions.
     private struct Replicas {
         var old = KeyPartition(partition: PartitionID(1))
         var new = KeyPartition(partition: PartitionID(1), commands: LevelTests.newer)
@@ -78,7 +78,7 @@ import Testing
         var areEqual: Bool { old.encodeSnapshot() == new.encodeSnapshot() }
     }
 
-    @Test("a command that only some replicas know changes no key until all know it; who does not know it then stops")
+    @Test("a command that only some replicas know changes no key until all know it; a replica that does not then stops")
     func unknownCommand() throws {
         var replicas = try Replicas()
         for level in 1..<LevelTests.next {
@@ -95,7 +95,7 @@ import Testing
         let levels = "needs feature level \(LevelTests.next), and the cluster has agreed on \(LevelTests.next - 1)"
         #expect(refusal?.hasPrefix("TRYAGAIN 'frobnicate' \(levels)") == true)
         #expect(command.refusal(words, clusterLevel: LevelTests.next) == nil)
-        // Only when no member runs the older program any more. One that is there nevertheless stops here.
+        // Only when no member runs the older version any more. One that is there nevertheless stops here.
         #expect(throws: DecodeError.unknown(field: "feature level of keys", value: UInt64(LevelTests.next))) {
             try replicas.apply { $0.level(LevelTests.next) }
         }

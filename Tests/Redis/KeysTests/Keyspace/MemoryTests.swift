@@ -98,7 +98,7 @@ import Testing
 
     // MARK: Policies
 
-    @Test("allkeys-lru: keys that nobody used leave; what was read at the owner stays")
+    @Test("allkeys-lru: unused keys are evicted; what was read at the owner stays")
     func leastRecentlyUsed() {
         var pair = PartitionPair()
         for number in 0..<200 { #expect(pair("SET old\(number) value") == "OK") }
@@ -110,12 +110,12 @@ import Testing
         for number in 0..<100 { #expect(pair("SET new\(number) value") == "OK") }
         let left = (0..<200).map { pair.read("EXISTS old\($0)") == "1" }
         #expect(left[..<50].allSatisfy { $0 }, "read a minute ago")
-        #expect(left[50...].count { $0 } <= 51, "the others made room")
+        #expect(left[50...].count { $0 } <= 51, "the others were evicted")
         #expect((0..<100).allSatisfy { pair.read("EXISTS new\($0)") == "1" })
         #expect(pair.owner.keyspace.statistics.total.evicted >= 99)
         #expect(Int64(pair.owner.keyspace.memoryEstimate) <= pair.owner.keyspace.configuration.maxMemory + 200)
         #expect(pair("SET number 1") == "OK" && pair.read("OBJECT REFCOUNT number") == "1", "has a time of its own")
-        // Followers took the same keys, so they know of the reads.
+        // Followers evicted the same keys, so they know of the reads.
         #expect(pair.owner.encodeSnapshot() == pair.other.encodeSnapshot())
     }
 
@@ -125,7 +125,7 @@ import Testing
         #expect(pair(".configure notify-keyspace-events Ee") == "OK")
         for number in 0..<50 { #expect(pair("SET keep\(number) value") == "OK") }
         for number in 0..<20 { #expect(pair("SET going\(number) value EX \(1000 - number)") == "OK") }
-        // The first to go got more time: its old place in the queue means nothing.
+        // The first to go got more time: its old position in the queue means nothing.
         #expect(pair("EXPIRE going19 5000") == "1")
         pair.limit(0, "volatile-ttl")
         var gone: [String] = []
@@ -143,7 +143,7 @@ import Testing
     }
 
     @Test(
-        "only keys with a time to live go where the policy says so",
+        "volatile policies only evict keys with a time to live",
         arguments: ["volatile-lru", "volatile-lfu", "volatile-random"]
     )
     func volatile(policy: String) {
@@ -191,7 +191,7 @@ import Testing
         let reply = pair.write(transaction("DEL key", "SET other 1"))
         #expect(reply == "EXECABORT Transaction discarded because of: \(MemoryTests.full)")
         #expect(pair.write(transaction("GET key", "DEL key")) == "[\"value\", 1]")
-        // Within a transaction room is made at its beginning only.
+        // A transaction only evicts at its start.
         #expect(pair("DEL key") == "0")
         #expect(pair(".configure maxmemory 0") == "OK")
         for number in 0..<20 { #expect(pair("SET key\(number) value") == "OK") }
@@ -241,7 +241,7 @@ import Testing
         #expect(pair.owner.keyspace.memoryEstimate <= 60 << 10)
     }
 
-    @Test("what an entry tells of reads is bounded, and told once a second for each key")
+    @Test("an entry reports a bounded number of reads, and each key at most once a second")
     func uses() {
         var pair = PartitionPair()
         for number in 0..<3000 { #expect(pair("SET key\(number) v") == "OK") }

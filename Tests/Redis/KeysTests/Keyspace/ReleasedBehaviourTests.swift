@@ -6,7 +6,7 @@ import Testing
 
 /// Replicas of different releases apply one log side by side, and compare the digests of their snapshots.
 @Suite struct ReleasedBehaviourTests {
-    /// The digests were recorded with a program that had no packed values. They must never be renewed.
+    /// The digests were recorded with a version that had no packed values. They must never be regenerated.
     @Test(
         "at released feature levels, replies, draws, estimates and snapshots are what they have always been",
         arguments: [

@@ -97,7 +97,7 @@ import Testing
         var old = KeyspaceSession(level: level)
         var random = Xoshiro256(seed: 3)
         let midnight = old.keys.now + 60_000
-        /// As counters do that end at midnight: some are deleted, made again, or kept for good.
+        /// Like counters that expire at midnight: some are deleted, recreated or persisted.
         func change(_ sessions: inout [KeyspaceSession]) {
             let key = "k\(random.below(300))"
             let deadline = midnight + Int64(random.below(3))
@@ -158,7 +158,7 @@ import Testing
         #expect(throws: DecodeError.trailingBytes(1)) { try Keyspace(snapshot: bytes + [0]) }
         for _ in 0..<300 {
             var damaged = bytes
-            // Behind the version, the seed, the time and the removals.
+            // After the version, the seed, the time and the removals.
             let place = 4100 + Int(random.below(UInt64(bytes.count - 4100)))
             damaged[place] = UInt8(truncatingIfNeeded: random.next())
             guard var keys = try? Keyspace(snapshot: damaged) else { continue }

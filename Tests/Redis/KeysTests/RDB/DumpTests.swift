@@ -95,7 +95,7 @@ import Testing
         }
     }
 
-    @Test("a stream of Redis 6.2, with a group that is half read, gets what Redis 7 knows more")
+    @Test("a stream of Redis 6.2, with a group that is half read, gets the fields that Redis 7 added")
     func oldStream() {
         // From the tests of Redis 7.0.15: five entries, one deleted, trimmed to two, four of them delivered.
         let hex =
@@ -186,7 +186,7 @@ import Testing
         #expect(CRC64.checksum(Array("123456789".utf8)[...]) == 0xe9c6_d914_c4b8_d9ca)
     }
 
-    @Test("payloads that somebody made up are refused or make a value that works")
+    @Test("forged payloads are refused or make a value that works")
     func damage() {
         var random = Xoshiro256(seed: 1)
         let good = [
@@ -219,7 +219,7 @@ import Testing
         #expect(restored > 100)
     }
 
-    @Test("text that LZF has packed is unpacked, whatever repeats in it", arguments: 1...50 as ClosedRange<UInt64>)
+    @Test("LZF data is decompressed correctly, whatever its back-references", arguments: 1...50 as ClosedRange<UInt64>)
     func packed(seed: UInt64) {
         var random = Xoshiro256(seed: seed)
         var (packed, text): ([UInt8], [UInt8]) = ([], [])

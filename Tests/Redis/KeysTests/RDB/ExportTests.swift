@@ -4,7 +4,7 @@ import Testing
 
 @testable import Keys
 
-@Suite("Files in Redis's format, made of many reads") struct ExportTests {
+@Suite("RDB export") struct ExportTests {
     @Test("a key that is there all the time is in the file once, though the table shrinks meanwhile")
     func once() throws {
         var redis = KeyspaceSession()
@@ -20,7 +20,7 @@ import Testing
             guard case .command(let database, let arguments)? = batch.items.first else { break }
             var reply = RESPWriter()
             try redis.keys.exportRows(Call(arguments, database: database, waiter: nil), &reply)
-            // *2, the place, and the rows, which are the last bulk string.
+            // *2, the position, and the rows, which are the last bulk string.
             let lines = reply.bytes.split(separator: 10, maxSplits: 4, omittingEmptySubsequences: false)
             let next = try #require(Decimal.unsigned(lines[2].dropLast()))
             let rows = Array(lines[4].dropLast(2))

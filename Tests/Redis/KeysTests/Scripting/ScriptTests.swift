@@ -26,7 +26,7 @@ import Testing
         #expect(run(&redis, "return redis.call('get', 'nothing') == false") == "1")
     }
 
-    @Test("EVALSHA runs what EVAL and SCRIPT LOAD have brought, until SCRIPT FLUSH")
+    @Test("EVALSHA runs what EVAL and SCRIPT LOAD have cached, until SCRIPT FLUSH")
     func cache() {
         var redis = KeyspaceSession()
         let digest = String(decoding: SHA1(Array("return 7".utf8)).hexadecimal, as: UTF8.self)
@@ -43,7 +43,7 @@ import Testing
         #expect(redis("EVALSHA_RO \(digest) 0") == "7")
     }
 
-    @Test("the cache forgets what came by EVAL, the least recently used first, and refuses what cannot fit")
+    @Test("the cache evicts scripts from EVAL, the least recently used first, and refuses what cannot fit")
     func bounds() throws {
         var cache = ScriptCache()
         func script(_ number: Int) -> [UInt8] { Array("return \(number)".utf8) }
@@ -78,7 +78,7 @@ import Testing
         #expect(!add(long + [32], isLoaded: true), "the cache forgot which scripts stay")
     }
 
-    @Test("what a script did before it failed stays done")
+    @Test("the writes of a failed script are not rolled back")
     func failure() {
         var redis = KeyspaceSession()
         let error = run(&redis, "redis.call('set', 'a', 1)\nredis.call('lpush', 'a', 1)")

@@ -70,12 +70,12 @@ struct ExpiryConditions {
         if ifGreater, ifLess { throw .message("ERR GT and LT options at the same time are not compatible") }
     }
 
-    /// Reads the condition of HEXPIRE, which has at most one. Returns nil if the word is none.
+    /// Reads the condition of HEXPIRE, which has at most one. Returns nil if the word is not a condition.
     init?(word: [UInt8]) {
         guard add(word) else { return nil }
     }
 
-    /// Returns false if the word is no condition.
+    /// Returns false if the word is not a condition.
     private mutating func add(_ word: [UInt8]) -> Bool {
         switch String(decoding: word, as: UTF8.self).lowercased() {
         case "nx": ifNone = true

@@ -55,8 +55,8 @@ extension Keyspace {
             configuration.maxMemory == 0
                 || !(configuration.maxMemoryPolicy.isLRU || configuration.maxMemoryPolicy.isLFU)
         {
-            // Redis shares these numbers among all keys and reports this count, unless each key needs a field of its
-            // own for its use.
+            // Redis shares these numbers among all keys and reports this count, unless each key needs its own LRU or
+            // LFU field.
             reply.integer(Int32.max)
         } else {
             reply.integer(1)

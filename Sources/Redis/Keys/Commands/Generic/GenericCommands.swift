@@ -483,7 +483,7 @@ extension Keyspace {
         reply.integer(1)
     }
 
-    // MARK: Walking
+    // MARK: Scanning
 
     fileprivate func matching(_ call: Call, _ reply: inout RESPWriter) {
         let glob = Glob(call[1])
@@ -542,7 +542,7 @@ extension Keyspace {
             let slot = objects.randomSlot(&random)
             if isLive(call.database, slot) { return reply.bulk(objects.key(at: slot)) }
         }
-        // Nearly all keys are past their deadlines, so the first live one has to do.
+        // Nearly all keys have expired, so settle for the first live one.
         var key: [UInt8]?
         objects.forEach { slot, candidate, _ in
             if isLive(call.database, slot) { key = candidate }

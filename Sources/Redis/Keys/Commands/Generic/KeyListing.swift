@@ -2,7 +2,7 @@ import Primitives
 
 /// Encodes what clients have stored in a keyspace, item by item, so that two keyspaces can be compared.
 package enum KeyListing {
-    /// Leaves out the keys and hash fields that expire until `horizon`.
+    /// Leaves out the keys and hash fields that expire by `horizon`.
     package static func forEachKey(
         of keyspace: Keyspace,
         outliving horizon: Timestamp,

@@ -27,7 +27,7 @@ struct MemberScan {
         }
     }
 
-    /// Returns the place that a cursor means. Every 64-bit number is valid, as with strtoul.
+    /// Returns the position that a cursor means. Every 64-bit number is valid, as with strtoul.
     static func cursor(of text: [UInt8]) throws(CommandError) -> UInt64 {
         guard let value = Decimal.unsigned(text) else { throw .message("ERR invalid cursor") }
         return ScanCursor.place(of: value)

@@ -110,7 +110,7 @@ private struct SortRow {
     /// Nil if BY refers to a key that does not exist.
     var text: [UInt8]?
 
-    /// Parses a number like strtod: an empty text is 0, and leading blanks are skipped.
+    /// Parses a number like strtod: an empty string is 0, and leading whitespace is skipped.
     static func score(_ text: [UInt8]) -> Double? {
         let number = text.drop { $0 == 32 || ($0 >= 9 && $0 <= 13) }
         return text.isEmpty ? 0 : Decimal.double(number)

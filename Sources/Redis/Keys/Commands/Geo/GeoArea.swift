@@ -85,7 +85,7 @@ struct GeoArea {
         return cells
     }
 
-    /// How often the map is divided so that a cell and its neighbours are likely to cover the area.
+    /// How many times the map is divided so that a cell and its neighbours are likely to cover the area.
     private static func step(reach: Double, latitude: Double) -> UInt64 {
         if reach == 0 { return GeoCell.smallest }
         let halfEquator = 20_037_726.37

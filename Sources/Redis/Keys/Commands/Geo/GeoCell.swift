@@ -1,10 +1,10 @@
-/// A place on Earth, in degrees.
+/// A location on Earth, in degrees.
 struct GeoPosition: Equatable {
     var longitude: Double
     var latitude: Double
 
     static let longitudes = -180.0...180.0
-    /// Those of web maps, which leave out the poles.
+    /// The latitude range of Web Mercator, which excludes the poles.
     static let latitudes = -85.05112878...85.05112878
 
     var isOnMap: Bool {
@@ -38,7 +38,7 @@ struct GeoCell: Equatable {
         self.step = step
     }
 
-    /// The smallest cell with this score. ZADD may have stored any score, of which C's conversion makes an integer.
+    /// The smallest cell with this score. ZADD may have stored any score, which is converted to an integer as in C.
     init(score: Double) {
         let whole = score.rounded(.towardZero)
         let bits = Int64(exactly: whole).map { UInt64(bitPattern: $0) } ?? UInt64(exactly: whole)
@@ -48,7 +48,7 @@ struct GeoCell: Equatable {
         step = GeoCell.smallest
     }
 
-    /// The bits of column and row take turns. The column's come first.
+    /// The bits of the column and the row, interleaved, with the column's first.
     var bits: UInt64 { GeoCell.spread(column) << 1 | GeoCell.spread(row) }
 
     /// The score of a member in this cell, which must be one of the smallest.
@@ -63,7 +63,7 @@ struct GeoCell: Equatable {
         return Double(bits << shift)..<Double((bits + 1) << shift)
     }
 
-    /// Moves every bit to twice its place: first the upper half, then the upper half of each half, and so on.
+    /// Moves every bit to twice its position: first the upper half, then the upper half of each half, and so on.
     private static func spread(_ value: UInt32) -> UInt64 {
         var bits = UInt64(value)
         bits = (bits | bits << 16) & 0x0000_ffff_0000_ffff
@@ -83,7 +83,7 @@ struct GeoCell: Equatable {
         return UInt32(truncatingIfNeeded: bits | bits >> 16)
     }
 
-    // MARK: Where it is
+    // MARK: Location
 
     var longitudes: ClosedRange<Double> { range(column, GeoPosition.longitudes) }
     var latitudes: ClosedRange<Double> { range(row, GeoPosition.latitudes) }
@@ -116,11 +116,11 @@ struct GeoCell: Equatable {
         return other
     }
 
-    /// The 11 letters that other programs know the cell's center by (GEOHASH). Their map includes the poles.
+    /// The standard 11-character geohash of the cell's center (GEOHASH). Its latitude range includes the poles.
     var geohash: [UInt8] {
         let bits = GeoCell(center, step: GeoCell.smallest, latitudes: -90...90).bits
         let alphabet = Array("0123456789bcdefghjkmnpqrstuvwxyz".utf8)
-        // The last letter would need three more bits than there are.
+        // The last character would need three more bits than there are.
         return (1...10).map { alphabet[Int(bits >> UInt64(52 - 5 * $0) & 0x1f)] } + [alphabet[0]]
     }
 }

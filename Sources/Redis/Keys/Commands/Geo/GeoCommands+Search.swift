@@ -41,20 +41,20 @@ private struct GeoSearch {
     /// Nil if there is nothing to search in.
     private(set) var area: GeoArea?
     private(set) var order: Order?
-    /// The number of members that are wanted at most.
+    /// The maximum number of members to return.
     private(set) var count: Int64?
     /// Any members in the area will do, not only the nearest.
     private(set) var acceptsAny = false
     private(set) var (withDistance, withHash, withPosition) = (false, false, false)
     /// Where the result is stored.
     private(set) var target: [UInt8]?
-    /// Stores distances instead of places.
+    /// Stores distances instead of locations.
     private(set) var storesDistances = false
 
     private var center: GeoPosition?
     private var extent: (shape: GeoArea.Shape, unit: Double)?
 
-    /// Members are looked up in `set`. If it is nil, arguments are not checked that only matter for a search, as in
+    /// Members are looked up in `set`. If it is nil, arguments that only matter for a search are not checked, as in
     /// Redis.
     init(_ call: Call, _ form: GeoSearchForm, _ set: SortedSetValue?) throws(CommandError) {
         switch form {

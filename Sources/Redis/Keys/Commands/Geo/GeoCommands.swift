@@ -1,7 +1,7 @@
 import Primitives
 import RESP
 
-/// Places on Earth: members of a sorted set whose scores are cells of a map (see `GeoCell`). Source:
+/// Geospatial commands. Locations are members of a sorted set whose scores are cells of a map (see `GeoCell`). Source:
 /// https://redis.io/docs/latest/commands/?group=geo
 enum GeoCommands {
     static var commands: [Command] {
@@ -125,7 +125,7 @@ enum GeoCommands {
 }
 
 extension Call {
-    /// Returns a longitude and the latitude behind it.
+    /// Returns a longitude and the latitude after it.
     func position(_ index: Int) throws(CommandError) -> GeoPosition {
         let position = GeoPosition(longitude: try double(index), latitude: try double(index + 1))
         guard position.isOnMap else {
@@ -217,7 +217,7 @@ extension Keyspace {
 }
 
 extension SortedSetValue {
-    /// The place that the member's score stands for.
+    /// The location that the member's score encodes.
     func position(of member: [UInt8]) -> GeoPosition? { score(of: member).map { GeoCell(score: $0).center } }
 }
 

@@ -2,13 +2,13 @@
 ///
 /// Several members may be at the same distance. Redis leaves them in the order in which it finds them, except if fewer
 /// members are wanted than there are: it then sorts no more than needed, with the quicksort of Bentley and McIlroy
-/// ("Engineering a Sort Function", 1993), which moves equal elements. Which of them a client gets depends on each step
-/// of it, so this takes the same ones.
+/// ("Engineering a Sort Function", 1993), which moves equal elements. Which of them a client gets depends on every step
+/// of that algorithm, so this code takes the same steps.
 struct GeoRanking {
     private struct Row {
         /// Negative if the farthest match comes first.
         var distance: Double
-        /// The place in which the match was found.
+        /// The position in which the match was found.
         var index: Int
     }
 
@@ -16,10 +16,10 @@ struct GeoRanking {
     private let wanted: Int
     private let depthMax: Int
 
-    /// Returns the places of the first `wanted` matches, in order.
+    /// Returns the positions of the first `wanted` matches, in order.
     ///
-    /// Somebody could choose distances for which the quicksort takes a time that grows with the square of their number.
-    /// When it has divided a part `depthMax` times, another algorithm therefore sorts the rest.
+    /// A client could choose distances that make the quicksort quadratic, so after `depthMax` levels of partitioning
+    /// another algorithm sorts the rest.
     static func order(_ distances: [Double], isAscending: Bool, wanted: Int, depthMax: Int = 100) -> [Int] {
         var ranking = GeoRanking(
             rows: distances.enumerated().map { Row(distance: isAscending ? $1 : -$1, index: $0) },
@@ -57,12 +57,12 @@ struct GeoRanking {
         }
     }
 
-    /// Moves rows that are nearer than a chosen one to the front, and farther ones to the end. Returns both parts.
+    /// Moves rows that are nearer than the pivot to the front, and farther ones to the end. Returns both parts.
     private mutating func divide(_ part: Range<Int>) -> (nearer: Range<Int>, farther: Range<Int>) {
         let (first, last) = (part.lowerBound, part.upperBound - 1)
         rows.swapAt(first, pivot(part))
         let distance = rows[first].distance
-        // Until the end, rows at the same distance are gathered before `front` and behind `back`.
+        // Until the end, rows at the same distance are gathered before `front` and after `back`.
         var (front, low) = (first + 1, first + 1)
         var (high, back) = (last, last)
         while true {
@@ -91,12 +91,12 @@ struct GeoRanking {
         return (first..<(first + nearer), (part.upperBound - farther)..<part.upperBound)
     }
 
-    /// Exchanges the rows from `start` on with those before `end`.
+    /// Swaps the rows from `start` on with those before `end`.
     private mutating func exchange(_ start: Int, with end: Int, count: Int) {
         for step in 0..<count { rows.swapAt(start + step, end - count + step) }
     }
 
-    /// Chooses a row that is probably in the middle of the order.
+    /// Chooses a pivot that is likely to be near the median.
     private func pivot(_ part: Range<Int>) -> Int {
         let (first, last) = (part.lowerBound, part.upperBound - 1)
         let middle = first + part.count / 2

@@ -5,7 +5,7 @@
 /// defines. The leading terms have twice the usual digits. The results are therefore the nearest numbers to the exact
 /// ones, except in about one of a thousand cases. The same holds for C's library, so both nearly always agree.
 enum Trigonometry {
-    /// Half of pi: the sum of these.
+    /// π/2, as the sum of these terms.
     private static let halfPi = (0x1.921fb54442d18p+0, 0x1.1a62633145c07p-54)
 
     /// `angle` must be between -4 and 4.
@@ -42,7 +42,7 @@ enum Trigonometry {
         return (Int(multiple) & 3, WideDouble(second.high, first.low + second.low))
     }
 
-    /// Those of x²¹ to x⁷.
+    /// The coefficients of x²¹ to x⁷.
     private static let sinCoefficients: [Double] = [
         51_090_942_171_709_440_000, -121_645_100_408_832_000, 355_687_428_096_000, -1_307_674_368_000, 6_227_020_800,
         -39_916_800, 362_880, -5040,
@@ -58,7 +58,7 @@ enum Trigonometry {
         return angle + sum * square * angle
     }
 
-    /// Those of x²⁰ to x⁶.
+    /// The coefficients of x²⁰ to x⁶.
     private static let cosCoefficients: [Double] = [
         2_432_902_008_176_640_000, -6_402_373_705_728_000, 20_922_789_888_000, -87_178_291_200, 479_001_600, -3_628_800,
         40_320, -720,
@@ -74,7 +74,7 @@ enum Trigonometry {
         return WideDouble(1, 0) + sum * square
     }
 
-    /// x + x³/6 + 3x⁵/40 + …: each coefficient is the chance of as many heads as tails, divided by the power.
+    /// x + x³/6 + 3x⁵/40 + …: each coefficient is the probability of as many heads as tails, divided by the power.
     private static let asinCoefficients: [Double] = {
         var chance = 1.0
         return (0..<24).map { pairs in

@@ -289,7 +289,7 @@ extension Keyspace {
         reply.bulk(sum ?? [])
     }
 
-    // MARK: Chance
+    // MARK: Random selection
 
     mutating func hrandfield(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         guard call.count > 2 else {
@@ -330,7 +330,7 @@ extension Keyspace {
         }
     }
 
-    // MARK: Walking
+    // MARK: Scanning
 
     mutating func hscan(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         let cursor = try MemberScan.cursor(of: call[2])

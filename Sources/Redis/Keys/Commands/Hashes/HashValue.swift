@@ -90,7 +90,7 @@ package struct HashValue: ContainerValue {
         return former == nil
     }
 
-    /// Returns the length of the former value. Unlike `table[0]`, the parameter is not copied for each question.
+    /// Returns the length of the former value. Unlike `table[0]`, the parameter is not copied for each access.
     @inline(never)
     private static func set(_ field: [UInt8], _ value: [UInt8], in table: inout MemberTable) -> Int? {
         let known = table.find(field)
@@ -174,7 +174,7 @@ package struct HashValue: ContainerValue {
         return due.count
     }
 
-    // MARK: Walks
+    // MARK: Iteration
 
     func forEach(_ body: (_ field: BorrowedBytes, _ value: BorrowedBytes) -> Void) {
         guard isCompact else {
@@ -192,7 +192,7 @@ package struct HashValue: ContainerValue {
         }
     }
 
-    /// The pair at a place below `count`.
+    /// The pair at a position below `count`.
     subscript(_ place: Int) -> Pair {
         if isCompact { return Pair(field: pairs[2 * place], value: pairs[2 * place + 1]) }
         return Pair(field: table[0].key(at: Int32(place)), value: table[0].withValue(at: Int32(place)) { [UInt8]($0) })

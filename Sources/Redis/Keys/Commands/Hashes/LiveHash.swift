@@ -1,7 +1,6 @@
 import Primitives
 
-/// A hash as commands see it that only read: without the fields that are past their deadlines, which the log may not
-/// have removed yet.
+/// A hash as read-only commands see it: without expired fields, which the log may not have removed yet.
 struct LiveHash {
     private let hash: HashValue
     /// 0 if no field is past its deadline.
@@ -42,9 +41,9 @@ struct LiveHash {
         return hash.scan(cursor, wanted) { field, value in if isLive(field) { body(field, value) } }
     }
 
-    // MARK: Chance
+    // MARK: Random selection
 
-    /// The pair at a place that `randomPlace` or `randomPlaces` returned.
+    /// The pair at a position that `randomPlace` or `randomPlaces` returned.
     subscript(_ place: Int) -> HashValue.Pair { hash[place] }
 
     private var places: [Int] { (0..<hash.count).filter { now == 0 || isLive(hash[$0].field) } }
@@ -60,14 +59,15 @@ struct LiveHash {
         return places[Int(random.below(UInt64(places.count)))]
     }
 
-    /// Returns `amount` different places. Each combination is equally likely. All places are returned in their order.
+    /// Returns `amount` different positions. Each combination is equally likely. All positions are returned in their
+    /// order.
     func randomPlaces(_ amount: Int, _ random: inout Xoshiro256) -> [Int] {
         if amount == count { return places }
         var chosen: [Int] = []
         chosen.reserveCapacity(amount)
-        // Where some fields are past their deadlines, one draw may take as long as a look at all places.
+        // If some fields have expired, a single draw may cost as much as a full scan.
         if now != 0 || amount * 3 > count {
-            // Takes the first places of a shuffle.
+            // Takes the first positions of a shuffle.
             var places = places
             for index in 0..<amount {
                 places.swapAt(index, index + Int(random.below(UInt64(places.count - index))))

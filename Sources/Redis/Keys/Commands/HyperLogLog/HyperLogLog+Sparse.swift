@@ -1,4 +1,4 @@
-/// Registers with the same value that follow each other, as the sparse encoding writes them:
+/// A run of consecutive registers with the same value, as the sparse encoding writes them:
 ///
 /// - `00nnnnnn`: up to 64 registers that are 0
 /// - `01nnnnnn nnnnnnnn`: up to 16,384 registers that are 0
@@ -90,7 +90,8 @@ extension HyperLogLog {
         return .raised
     }
 
-    /// Returns the place of the run that holds a register, the place of the run before it, and its first register.
+    /// Returns the position of the run that holds a register, the position of the run before it, and its first
+    /// register.
     private func find(_ index: Int) -> (place: Int, before: Int, first: Int, run: SparseRun)? {
         bytes.withUnsafeBufferPointer { bytes in
             var place = HyperLogLog.headerSize
@@ -118,7 +119,7 @@ extension HyperLogLog {
         }
     }
 
-    /// Calls `body` with each run and its first register. Throws if the runs are not those of all registers.
+    /// Calls `body` with each run and its first register. Throws if the runs do not cover exactly all registers.
     func forEachRun(_ body: (_ first: Int, SparseRun) -> Void) throws(CommandError) {
         let isWhole = bytes.withUnsafeBufferPointer { bytes in
             var (place, first) = (HyperLogLog.headerSize, 0)

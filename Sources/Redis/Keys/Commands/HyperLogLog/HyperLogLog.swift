@@ -1,9 +1,9 @@
-/// An estimate of how many different elements were added, which takes at most 12 KiB. It consists of the bytes that
-/// Redis keeps in a string, so that a client, `DUMP` and a move to or from Redis see the same.
+/// An estimate of how many distinct elements were added, which takes at most 12 KiB. It consists of the bytes that
+/// Redis keeps in a string, so that a client, `DUMP` and a migration to or from Redis see the same.
 ///
 /// The hash of an element chooses one of 16,384 registers. A register is the longest run of zeros that its hashes began
-/// with, plus one. The bytes begin with a header of 16: `HYLL`, the encoding, three unused ones, and the last estimate
-/// (little-endian; its highest bit says that it is outdated). The registers follow:
+/// with, plus one. The bytes begin with a 16-byte header: `HYLL`, the encoding, three unused ones, and the last
+/// estimate (little-endian; its highest bit says that it is outdated). The registers follow:
 ///
 /// - *dense*: 6 bits for each register
 /// - *sparse*: runs of equal registers, as long as that takes little memory (see `SparseRun`)
@@ -30,7 +30,7 @@ struct HyperLogLog {
     static let wrongType = CommandError.message("WRONGTYPE Key is not a valid HyperLogLog string value.")
     static let corrupted = CommandError.message("INVALIDOBJ Corrupted HLL object detected")
 
-    /// Makes one without elements.
+    /// Creates an empty HyperLogLog.
     init() {
         bytes = HyperLogLog.magic + [Encoding.sparse.rawValue] + Array(repeating: 0, count: 11)
         SparseRun(value: 0, length: HyperLogLog.registerCount).append(to: &bytes)
@@ -110,7 +110,7 @@ struct HyperLogLog {
             sum += total * Histogram.sigma(Double(counts[0]) / total)
             let halfByLog2 = 0.721347520444481703680
             let estimate = (halfByLog2 * total * total / sum).rounded(.toNearestOrAwayFromZero)
-            // Only registers that nobody's hashes have filled give such a number. C makes this one of it.
+            // Only hand-crafted registers can overflow the estimate. Return what C's conversion would.
             return Int64(exactly: estimate) ?? .min
         }
 
@@ -169,10 +169,10 @@ struct HyperLogLog {
         return true
     }
 
-    /// Notes that the estimate in the header does not count.
+    /// Invalidates the cached estimate in the header.
     mutating func forgetCount() { knownCount = nil }
 
-    /// Replaces the registers of a sparse encoding. The caller keeps the header's meaning.
+    /// Replaces the registers of a sparse encoding. The caller keeps the header consistent.
     mutating func replaceRegisters(_ range: Range<Int>, with new: [UInt8]) { bytes.replaceSubrange(range, with: new) }
 
     /// Raises each of `registers` to the value that it has here.

@@ -1,7 +1,7 @@
 import Primitives
 import RESP
 
-/// Counting different elements by estimate. Source: https://redis.io/docs/latest/commands/?group=hyperloglog
+/// Cardinality estimation. Source: https://redis.io/docs/latest/commands/?group=hyperloglog
 enum HyperLogLogCommands {
     static var commands: [Command] {
         [
@@ -175,7 +175,7 @@ extension Keyspace {
     }
 
     /// Adds up to 100,000 elements to a sparse and a dense HyperLogLog and compares the estimates. Redis adds a hundred
-    /// times as many, during which a key partition could serve nobody.
+    /// times as many, which would block the key partition for too long.
     fileprivate mutating func pfselftest(_ reply: inout RESPWriter) throws(CommandError) {
         var dense = HyperLogLog()
         try dense.makeDense()

@@ -359,7 +359,7 @@ extension Keyspace {
         }
     }
 
-    // MARK: Change in the middle
+    // MARK: Editing in the middle
 
     mutating func lset(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         let isSet = try modify(ListValue.self, call, call[1], creating: false) { (list, _) throws(CommandError) in

@@ -76,7 +76,7 @@ package struct ListValue: ContainerValue {
 
     private func node(at end: End) -> Int { end == .head ? 0 : others.count }
 
-    /// Finds a place below `count`, from the nearer end.
+    /// Finds a position below `count`, from the nearer end.
     private func locate(_ place: Int) -> (node: Int, index: Int) {
         if place < head.count { return (0, place) }
         var (node, index) = (0, place)
@@ -145,7 +145,7 @@ package struct ListValue: ContainerValue {
         return self[node: node][index]
     }
 
-    /// Calls `body` for the elements at these places, until it returns false.
+    /// Calls `body` for the elements at these positions, until it returns false.
     func forEach(_ places: Range<Int>, reversed: Bool = false, _ body: (BorrowedBytes) -> Bool) {
         guard !places.isEmpty else { return }
         var (node, first) = locate(reversed ? places.upperBound - 1 : places.lowerBound)
@@ -170,7 +170,7 @@ package struct ListValue: ContainerValue {
         return elements
     }
 
-    /// Calls `body` with the places of an element among the first `limit` from one end, until it returns false.
+    /// Calls `body` with the positions of an element among the first `limit` from one end, until it returns false.
     func find(_ element: [UInt8], from end: End, limit: Int, _ body: (_ place: Int) -> Bool) {
         var place = end == .head ? 0 : count - 1
         element.withUnsafeBufferPointer { wanted in
@@ -181,13 +181,13 @@ package struct ListValue: ContainerValue {
         }
     }
 
-    /// Converts a client's index to a place. A negative index counts from the end. Returns nil outside of the list.
+    /// Converts a client's index to a position. A negative index counts from the end. Returns nil outside of the list.
     func place(of index: Int64) -> Int? {
         let place = index < 0 ? Int64(count) &+ index : index
         return place >= 0 && place < Int64(count) ? Int(place) : nil
     }
 
-    /// Converts a client's range to places. `start` and `stop` are both included.
+    /// Converts a client's range to positions. `start` and `stop` are both included.
     func range(_ start: Int64, _ stop: Int64) -> Range<Int> {
         let length = Int64(count)
         let first = max(0, start < 0 ? length &+ start : start)
@@ -195,7 +195,7 @@ package struct ListValue: ContainerValue {
         return first <= last ? Int(first)..<(Int(last) + 1) : 0..<0
     }
 
-    // MARK: Change
+    // MARK: Mutation
 
     mutating func push(_ element: [UInt8], _ end: End) { element.withUnsafeBufferPointer { push($0, end) } }
 

@@ -1,4 +1,4 @@
-/// Sorted integers in one piece of memory, like Redis's intset. All take as many bytes as the widest has needed.
+/// Sorted integers in a single buffer, like Redis's intset. All use the width of the largest one ever added.
 struct IntegerSet: Sendable {
     private(set) var bytes: PackedBytes
 

@@ -262,7 +262,7 @@ extension Keyspace {
         for member in members { reply.bulk(member) }
     }
 
-    // MARK: Chance
+    // MARK: Random selection
 
     mutating func spop(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         if call.count > 3 { throw .syntax }

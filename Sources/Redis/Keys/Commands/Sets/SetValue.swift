@@ -11,7 +11,7 @@ package struct SetValue: ContainerValue {
     /// The size of the members in the table, in bytes.
     private var tableBytes = 0
 
-    /// The numbers are those of snapshots.
+    /// The raw values are stored in snapshots.
     private enum Form: UInt8 {
         case integers
         case table
@@ -25,7 +25,7 @@ package struct SetValue: ContainerValue {
 
     package init(seed: UInt64) { small = IntegerSet(seed: seed).bytes }
 
-    /// Makes a set of many members at once. Returns nil if one of them is there twice.
+    /// Creates a set of many members at once. Returns nil if one of them is there twice.
     init?(_ members: [[UInt8]], seed: UInt64, integersMax: Int64) {
         self.init(seed: seed)
         var rest = members[...]
@@ -79,7 +79,7 @@ package struct SetValue: ContainerValue {
         }
     }
 
-    // MARK: Change
+    // MARK: Mutation
 
     // These two move the bytes out of `small`, so that they have no other reference and change in place.
 
@@ -157,7 +157,7 @@ package struct SetValue: ContainerValue {
             changeIntegers { $0.remove(at: index) }
         case .words:
             guard let index = words.find(member) else { return false }
-            // The last member takes the place, as in a table, so that the order does not depend on the form.
+            // The last member fills the gap, as in a table, so that the order does not depend on the form.
             changeWords { words in
                 let last = words.count - 1
                 if index < last { words.replace(index..<index + 1, with: words[last]) }
@@ -176,9 +176,9 @@ package struct SetValue: ContainerValue {
         return removed
     }
 
-    // MARK: Walks
+    // MARK: Iteration
 
-    /// Visits the members in the order of their places.
+    /// Visits the members in the order of their positions.
     func forEach(_ body: (BorrowedBytes) -> Void) {
         switch form {
         case .integers:
@@ -214,7 +214,7 @@ package struct SetValue: ContainerValue {
         return 0
     }
 
-    /// The member at a place below `count`, in the order of `all`.
+    /// The member at a position below `count`, in the order of `all`.
     func member(at place: Int) -> [UInt8] {
         switch form {
         case .integers: Decimal.bytes(of: integers[place])

@@ -1,6 +1,6 @@
 /// The rows of a sorted set, ordered by score and then by the bytes of the member. They are stored in sorted chunks,
-/// and the number of rows in each chunk is stored separately. The place of a row in the order is its rank. A range of
-/// scores or members is a range of ranks.
+/// and the number of rows in each chunk is stored separately. The position of a row in the order is its rank. A range
+/// of scores or members is a range of ranks.
 ///
 /// Every operation looks at O(log n) rows. To find a rank, the counts of the chunks are added up. They are next to each
 /// other in memory, so this takes some microseconds for a million rows.
@@ -41,9 +41,9 @@ struct SortedRows: Sendable {
         a.withUnsafeBufferPointer { a in b.withUnsafeBufferPointer { a.precedes($0) } }
     }
 
-    // MARK: Places
+    // MARK: Positions
 
-    /// Returns the first place whose row is not `before`. `before` must be true for the first rows and false for all
+    /// Returns the first position whose row is not `before`. `before` must be true for the first rows and false for all
     /// others.
     private func place(_ before: (Row) -> Bool) -> (chunk: Int, index: Int) {
         var low = 0
@@ -83,7 +83,7 @@ struct SortedRows: Sendable {
         return sum
     }
 
-    /// The place of a rank below `count`.
+    /// The position of a rank below `count`.
     private func place(rank: Int) -> (chunk: Int, index: Int) {
         if rank >= count / 2 {
             var chunk = counts.count - 1
@@ -136,7 +136,7 @@ struct SortedRows: Sendable {
         }
     }
 
-    // MARK: Change
+    // MARK: Mutation
 
     /// Adds a row that does not exist yet.
     mutating func insert(_ row: Row) {
@@ -148,7 +148,7 @@ struct SortedRows: Sendable {
         }
         var (chunk, index) = place { Row.precedes($0, row) }
         if chunk == chunks.count {
-            // The row belongs behind the last one. A full chunk is not divided here, so that chunks that are filled in
+            // The row belongs after the last one. A full chunk is not divided here, so that chunks that are filled in
             // order stay full.
             chunk -= 1
             if counts[chunk] >= SortedRows.chunkMax {
@@ -193,7 +193,7 @@ struct SortedRows: Sendable {
         }
     }
 
-    /// Returns true if the row fits between its neighbours at this place of the chunk.
+    /// Returns true if the row fits between its neighbours at this position of the chunk.
     private func fits(_ row: Row, _ chunk: Int, _ index: Int) -> Bool {
         let rows = chunks[chunk]
         let follows = index > 0 ? Row.precedes(rows[index - 1], row) : chunk == 0

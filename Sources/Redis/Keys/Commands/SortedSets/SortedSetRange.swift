@@ -12,8 +12,8 @@ struct ScoreRange {
         (self.max, excludesMax) = try ScoreRange.bound(max)
     }
 
-    /// Parses a bound like strtod, because Redis does not check more here: leading blanks and numbers out of range are
-    /// accepted, and an empty text is 0.
+    /// Parses a bound like strtod, because Redis does not check more here: leading whitespace and numbers out of range
+    /// are accepted, and an empty string is 0.
     private static func bound(_ text: [UInt8]) throws(CommandError) -> (Double, Bool) {
         let excludes = text.first == UInt8(ascii: "(")
         let number = text.dropFirst(excludes ? 1 : 0)

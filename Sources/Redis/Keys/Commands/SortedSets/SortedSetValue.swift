@@ -13,7 +13,7 @@ package struct SortedSetValue: ContainerValue {
         self.table = table
     }
 
-    /// Makes a sorted set of many members at once.
+    /// Creates a sorted set of many members at once.
     init(_ scores: KeyTable<Double>) { self.init(SortedTable(scores)) }
 
     package init?(_ packed: PackedBytes) {
@@ -155,7 +155,7 @@ package struct SortedSetValue: ContainerValue {
 
     var all: [SortedRows.Row] { rows(0..<count) }
 
-    /// The row at a place below `count`. Places are ranks only in a listpack, but each is found quickly.
+    /// The row at a position below `count`. Positions are ranks only in a listpack, but each is found quickly.
     func row(at place: Int) -> SortedRows.Row {
         guard let scores = table?.scores else {
             return SortedRows.Row(score: packedScore(place), member: pairs[2 * place])
@@ -163,7 +163,7 @@ package struct SortedSetValue: ContainerValue {
         return SortedRows.Row(score: scores[Int32(place)], member: scores.key(at: Int32(place)))
     }
 
-    /// Visits the rows in the order of their places, until `body` returns false.
+    /// Visits the rows in the order of their positions, until `body` returns false.
     func forEachPlace(_ body: (_ member: [UInt8], _ score: Double) -> Bool) {
         if let scores = table?.scores { return scores.forEach { _, member, score in body(member, score) } }
         for row in all where !body(row.member, row.score) { return }
@@ -178,7 +178,7 @@ package struct SortedSetValue: ContainerValue {
         return scores.scan(cursor, wanted) { body(SortedRows.Row(score: scores[$0], member: scores.key(at: $0))) }
     }
 
-    // MARK: Change
+    // MARK: Mutation
 
     @discardableResult
     mutating func set(_ member: [UInt8], _ score: Double, _ limits: PackingLimits) -> SortedTable.Change {
@@ -227,7 +227,7 @@ package struct SortedSetValue: ContainerValue {
 
     // MARK: Snapshot
 
-    /// The two forms have tags of their own (see `Value.encode`), because that of a table has no room for a mark.
+    /// The two forms have tags of their own (see `Value.encode`), because a table's encoding has no space for a flag.
     package func encode(into writer: inout ByteWriter) {
         if let table { return table.encode(into: &writer) }
         writer.write(pairs.bytes.seed)

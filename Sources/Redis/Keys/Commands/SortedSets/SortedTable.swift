@@ -10,7 +10,7 @@ struct SortedTable: Sendable {
 
     init(seed: UInt64) { scores = KeyTable(seed: seed) }
 
-    /// Makes a sorted set of many members at once.
+    /// Creates a sorted set of many members at once.
     init(_ scores: KeyTable<Double>) {
         self.scores = scores
         var unsorted: [SortedRows.Row] = []

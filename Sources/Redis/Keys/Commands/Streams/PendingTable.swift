@@ -10,7 +10,7 @@ struct PendingTable<Row: Sendable>: Sendable {
         var row: Row
     }
 
-    /// A row's place, which is valid until the next insertion or removal.
+    /// A row's position, which is valid until the next insertion or removal.
     struct Place {
         fileprivate(set) var chunk: Int
         fileprivate(set) var index: Int
@@ -81,7 +81,7 @@ struct PendingTable<Row: Sendable>: Sendable {
         }
     }
 
-    // MARK: Change
+    // MARK: Mutation
 
     /// Adds a row. If the ID exists already, returns false and changes nothing.
     @discardableResult

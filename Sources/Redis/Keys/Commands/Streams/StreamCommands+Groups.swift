@@ -55,7 +55,7 @@ extension Keyspace {
         return (makesStream, entriesRead)
     }
 
-    /// Changes the stream at the key of an XGROUP command. Throws if there is none and it is not made.
+    /// Changes the stream at the key of an XGROUP command. Throws if there is none and it is not created.
     private mutating func modifyGroups<R>(
         _ call: Call,
         creating: Bool = false,
@@ -307,7 +307,7 @@ extension Keyspace {
             guard let group = stream.find(group: call[2]) else { throw StreamCommands.noKeyOrGroup(call) }
             let options = try ClaimOptions(call, now: keys.now)
             if stream[group: group].lastID < options.lastID {
-                // This is how Redis tells its replicas of an entry that a group has read. They have to count it.
+                // This is how Redis replicates a group's read of an entry, so it must count as read.
                 if keys.level >= FeatureLevel.keyspaceV3, options.isForced, options.isJustID {
                     stream.advance(group, over: options.lastID)
                 }

@@ -232,7 +232,7 @@ extension Keyspace {
         return id == .max ? nil : id
     }
 
-    /// Returns the consumer with this name, and notes that it was seen. Makes the consumer if it does not exist.
+    /// Returns the consumer with this name, and notes that it was seen. Creates the consumer if it does not exist.
     mutating func streamConsumer(
         _ name: [UInt8],
         _ stream: inout StreamValue,

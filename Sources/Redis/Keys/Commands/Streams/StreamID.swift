@@ -44,8 +44,8 @@ package struct StreamID: Hashable, Comparable, Sendable {
         self.init(ms, seq)
     }
 
-    /// Parses a number like Redis's string2ull. It accepts what strtoull reads, including leading blanks, a sign and
-    /// zeros, but no negative number of 64 bits.
+    /// Parses a number like Redis's string2ull. It accepts what strtoull reads, including leading whitespace, a sign
+    /// and zeros, but no negative number of 64 bits.
     static func number(_ text: some Collection<UInt8>) -> UInt64? {
         var rest = text.drop { $0 == 32 || ($0 >= 9 && $0 <= 13) }
         let isNegative = rest.first == UInt8(ascii: "-")

@@ -75,7 +75,7 @@ struct StreamNode: Sendable {
         }
     }
 
-    /// The share of these entries in `footprint`. Fields count if the entry before has others.
+    /// The share of these entries in `footprint`. Field names only count if they differ from the previous entry's.
     private func footprint(of range: Range<Int>) -> Int {
         var sum = 0
         var before: BorrowedBytes?
@@ -95,7 +95,7 @@ struct StreamNode: Sendable {
         5 + valueBytes + (newFields.map { $0.count + 2 } ?? 0)
     }
 
-    // MARK: Change
+    // MARK: Mutation
 
     /// The size of fields and values as a RESP array.
     static func replyBytes(_ words: ArraySlice<[UInt8]>) -> Int {
@@ -116,7 +116,7 @@ struct StreamNode: Sendable {
     mutating func append(_ id: StreamID, _ words: ArraySlice<[UInt8]>) {
         if fields.isEmpty { baseMilliseconds = id.ms }
         let size = StreamNode.replyBytes(words)
-        // A varint takes less room than a line of RESP, and the numbers before the values take 30 bytes at most.
+        // A varint takes less space than a line of RESP, and the numbers before the values take 30 bytes at most.
         withUnsafeTemporaryAllocation(of: UInt8.self, capacity: size + 30) { room in
             var draft = Draft(room)
             for index in stride(from: words.startIndex, to: words.endIndex, by: 2) { draft.text(words[index]) }
@@ -171,7 +171,7 @@ struct StreamNode: Sendable {
             return true
         }
         replyBytes -= removedBytes
-        // The entry behind the range gets another one before it.
+        // The entry after the range gets a new predecessor.
         footprint -= footprint(of: range.lowerBound..<min(count, range.upperBound + 1))
         entries.remove(range)
         footprint += footprint(of: range.lowerBound..<min(count, range.lowerBound + 1))
@@ -188,13 +188,13 @@ struct StreamNode: Sendable {
         self = fresh
     }
 
-    /// Takes over what a snapshot says about entries that are gone.
+    /// Restores what a snapshot recorded about deleted entries.
     mutating func noteDeleted(_ count: Int, lastID: StreamID) {
         deletedCount = count
         self.lastID = lastID
     }
 
-    /// Gives back unused capacity, when nothing more is going to be added.
+    /// Frees unused capacity, when nothing more is going to be added.
     mutating func trim() {
         entries.trim()
         fields.trim()

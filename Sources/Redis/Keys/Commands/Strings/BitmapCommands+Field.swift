@@ -119,7 +119,7 @@ private struct BitsField {
         return isSigned ? high >> shift : Int64(truncatingIfNeeded: UInt64(bitPattern: high) >> UInt64(shift))
     }
 
-    /// Bits behind the end of the string are zero.
+    /// Bits past the end of the string are zero.
     func read(_ bytes: [UInt8]) -> Int64 {
         var value: UInt64 = 0
         for position in offset..<(offset + Int64(width)) { value = value << 1 | (Bits.isSet(bytes, position) ? 1 : 0) }

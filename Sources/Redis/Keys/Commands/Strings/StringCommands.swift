@@ -253,7 +253,7 @@ extension Keyspace {
         guard writeString(call.database, slot, &reply) else { throw .wrongType }
     }
 
-    /// Writes the string at a place. Returns false if the value has another type.
+    /// Writes the string at a slot. Returns false if the value has another type.
     private mutating func writeString(_ database: Int, _ slot: Int32, _ reply: inout RESPWriter) -> Bool {
         if databases[database].writeStoredString(at: slot, &reply) { return true }
         guard let bytes = databases[database].value(at: slot).stringBytes else { return false }
@@ -590,7 +590,7 @@ extension [UInt8] {
     /// Appends zeros if there are fewer than `length` bytes. They are copied in blocks, because a bitmap may grow by
     /// hundreds of megabytes at once.
     mutating func pad(to length: Int) {
-        // An array that grows a little at a time doubles its memory by itself.
+        // For small increments, the array's own doubling is enough.
         if length > 2 * capacity { reserveCapacity(length) }
         while count < length { append(contentsOf: Self.zeros.prefix(length - count)) }
     }
