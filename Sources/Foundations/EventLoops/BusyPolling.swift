@@ -32,7 +32,7 @@ struct BusyPolling {
     }
 
     /// Records that the loop polled for input from `start` to `end`.
-    mutating func looked(from start: Instant, to end: Instant) {
+    mutating func polled(from start: Instant, to end: Instant) {
         guard end - start >= BusyPolling.displacement else {
             // About 200 undisturbed polls halve the next pause.
             return pause.nanoseconds -= pause.nanoseconds / 256

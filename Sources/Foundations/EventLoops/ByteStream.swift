@@ -234,14 +234,14 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     }
 
     /// The error is temporary.
-    private static func isPassing(_ result: Int) -> Bool {
+    private static func isTransient(_ result: Int) -> Bool {
         [EAGAIN, EINTR, ENOBUFS, ENOMEM].contains(Int32(-result))
     }
 
     /// Returns true if a send has failed permanently. The stream is closed by the socket's next event, after the
     /// remaining input was read.
     private func hasFailed(_ result: Int) -> Bool {
-        guard !ByteStream.isPassing(result) else { return false }
+        guard !ByteStream.isTransient(result) else { return false }
         isBroken = true
         dropOutput()
         shutdown(descriptor, Int32(SHUT_RDWR))
@@ -359,7 +359,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     override func received(_ count: Int, _ memory: UnsafeMutableRawBufferPointer) {
         guard count > 0 else {
             if count < 0 {
-                if !ByteStream.isPassing(count) { close(.failed(String(cString: strerror(Int32(-count))))) }
+                if !ByteStream.isTransient(count) { close(.failed(String(cString: strerror(Int32(-count))))) }
             } else if !isPaused {
                 // A paused stream learns of its end from its next event.
                 inputEnded()

@@ -89,7 +89,7 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
     private(set) var uring: Uring?
 
     private static let bellSlot = UInt32.max
-    private static let eventsAtOnce = 256
+    private static let eventsPerTurn = 256
 
     /// Starts the thread. Stops the process if there is no descriptor or thread for it.
     init(name: String, uring: UringUse, pollsIfBusy: Bool) {
@@ -128,7 +128,7 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
     private func run() {
         vencejo_name_thread(name)
         if usesUring == .always || usesUring == .whereFaster && Uring.isFaster { uring = Uring() }
-        withUnsafeTemporaryAllocation(of: vencejo_ready.self, capacity: EpollLoop.eventsAtOnce) { ready in
+        withUnsafeTemporaryAllocation(of: vencejo_ready.self, capacity: EpollLoop.eventsPerTurn) { ready in
             while whenEnded.isEmpty { turn(ready.baseAddress!) }
         }
         end()
@@ -169,13 +169,13 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
             count = poll(ready, 0)
             now = MonotonicClock.now()
         }
-        busyPolling?.looked(from: start, to: now)
+        busyPolling?.polled(from: start, to: now)
         // The next timer is closer than before.
         return count > 0 ? count : poll(ready, self.timeout())
     }
 
     private func poll(_ ready: UnsafeMutablePointer<vencejo_ready>, _ timeout: Int64) -> Int {
-        Int(vencejo_epoll_wait(epoll, ready, Int32(EpollLoop.eventsAtOnce), timeout))
+        Int(vencejo_epoll_wait(epoll, ready, Int32(EpollLoop.eventsPerTurn), timeout))
     }
 
     private func handle(_ ready: vencejo_ready) {
@@ -205,7 +205,7 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
             let slot = Int(ready[index].slot)
             handles[slot]?.received(uring.result(at: read), uring.bytes(at: read))
             // The buffer was filled, so there may be more input.
-            if uring.result(at: read) == Uring.room { handles[slot]?.ready(VENCEJO_EPOLL_READ) }
+            if uring.result(at: read) == Uring.bufferSize { handles[slot]?.ready(VENCEJO_EPOLL_READ) }
             read += 1
         }
     }

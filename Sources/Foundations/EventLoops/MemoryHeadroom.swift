@@ -26,7 +26,7 @@ package struct MemoryHeadroom: Equatable, Sendable {
     }
 
     /// The time until the next check. No node allocates more than a gigabyte per second.
-    package var timeout: Interval { .milliseconds(min(max(50, free >> 20), 1000)) }
+    package var checkInterval: Interval { .milliseconds(min(max(50, free >> 20), 1000)) }
 
     /// `root` is the directory that contains `proc` and `sys`. `addressSpace` is the soft limit of `ulimit -v` in
     /// bytes.
@@ -37,7 +37,7 @@ package struct MemoryHeadroom: Equatable, Sendable {
             free = min(free, addressSpace - min(addressSpace, size << 10))
         }
         for group in SystemFiles.controlGroups(root: root) {
-            if let left = room(of: group, root) { free = min(free, left) }
+            if let left = headroom(of: group, root) { free = min(free, left) }
         }
         return MemoryHeadroom(free: free, resident: (status["VmRSS"] ?? 0) << 10)
     }
@@ -57,7 +57,7 @@ package struct MemoryHeadroom: Equatable, Sendable {
     }
 
     /// The memory left under the cgroup's limit. Nil if it has no limit.
-    private static func room(of group: Substring, _ root: String) -> UInt64? {
+    private static func headroom(of group: Substring, _ root: String) -> UInt64? {
         for (folder, limit, usage, total) in [
             ("", "memory.max", "memory.current", ""),
             ("/memory", "memory.limit_in_bytes", "memory.usage_in_bytes", "total_"),

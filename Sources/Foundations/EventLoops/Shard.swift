@@ -92,7 +92,7 @@ package final class Shard: @unchecked Sendable {
     /// Gathers the bytes of a stream that is being flushed at the end of the turn, so that they are sent together with
     /// those of others. Returns false if the stream should send them itself.
     func gather(_ bytes: UnsafeRawBufferPointer, of stream: ByteStream) -> Bool {
-        guard isFlushing, let uring = loop.uring, bytes.count <= Uring.room else { return false }
+        guard isFlushing, let uring = loop.uring, bytes.count <= Uring.bufferSize else { return false }
         if gathered.count == Uring.capacity { sendGathered() }
         uring.prepareToSend(at: gathered.count, bytes, to: stream.number)
         gathered.append(stream)

@@ -11,9 +11,9 @@ import Primitives
 final class Uring {
     /// The most sockets per call, and the buffer size for each of them in bytes.
     static let capacity = 64
-    static let room = 16384
+    static let bufferSize = 16384
     /// Not a power of two, because the first bytes of all buffers would then share a few cache lines.
-    private static let stride = room + 192
+    private static let stride = bufferSize + 192
 
     private let uring: OpaquePointer
     private let transfers = UnsafeMutablePointer<vencejo_transfer>.allocate(capacity: capacity)
@@ -47,12 +47,12 @@ final class Uring {
     /// The number of bytes, or a negative errno value.
     func result(at index: Int) -> Int { Int(transfers[index].result) }
 
-    func prepareToReceive(at index: Int, from socket: Int32, atMost length: Int = room) {
+    func prepareToReceive(at index: Int, from socket: Int32, atMost length: Int = bufferSize) {
         transfers[index].descriptor = socket
         transfers[index].length = length
     }
 
-    /// Copies the bytes, which must not be more than `room`.
+    /// Copies the bytes, which must not be more than `bufferSize`.
     func prepareToSend(at index: Int, _ bytes: UnsafeRawBufferPointer, to socket: Int32) {
         transfers[index].descriptor = socket
         transfers[index].length = bytes.count

@@ -34,7 +34,8 @@ enum PEMFile {
         }
         guard !labels.isEmpty else {
             return text.contains("-----BEGIN ")
-                ? "its lines are indented: remove the indentation" : "it is not a PEM file: it has no -----BEGIN …----- line"
+                ? "its lines are indented: remove the indentation"
+                : "it is not a PEM file: it has no -----BEGIN …----- line"
         }
         func has(_ ending: String) -> Bool { labels.contains { $0.hasSuffix(ending) } }
         switch content {

@@ -196,9 +196,9 @@ final class ImportRun {
     private var hasCapacity: Bool {
         switch phase {
         case .beginning: true
-        case .loading: snapshot.hasRoom
+        case .loading: snapshot.hasCapacity
         case .settling: false
-        case .following: commands.hasRoom
+        case .following: commands.hasCapacity
         }
     }
 

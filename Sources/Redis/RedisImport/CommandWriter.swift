@@ -51,7 +51,7 @@ package struct CommandWriter {
     }
 
     /// False if the source must wait.
-    package var hasRoom: Bool { gathered < 8 * CommandWriter.batchSize }
+    package var hasCapacity: Bool { gathered < 8 * CommandWriter.batchSize }
     /// True if nothing is queued or in flight. Commands of an incomplete transaction may be left.
     package var isIdle: Bool { steps.isEmpty && sent == nil }
     /// True if the next transaction may be sent.

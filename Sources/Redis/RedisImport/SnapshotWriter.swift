@@ -30,7 +30,7 @@ package struct SnapshotWriter {
     }
 
     package var isIdle: Bool { lanes.allSatisfy(\.isIdle) }
-    package var hasRoom: Bool { lanes.allSatisfy { $0.unanswered < SnapshotWriter.window } }
+    package var hasCapacity: Bool { lanes.allSatisfy { $0.unanswered < SnapshotWriter.window } }
 
     package mutating func write(_ event: RDBFileReader.Event) {
         switch event {

@@ -28,7 +28,7 @@ import Testing
         for _ in 0..<BusyPolling.row { polling.waited(.microseconds(1)) }
         /// Returns the milliseconds of the pause that follows.
         func look(for time: Interval) -> Int {
-            polling.looked(from: now, to: now + time)
+            polling.polled(from: now, to: now + time)
             now = now + time
             var pause = 0
             while !polling.isWorthwhile(at: now) { (now, pause) = (now + .milliseconds(1), pause + 1) }

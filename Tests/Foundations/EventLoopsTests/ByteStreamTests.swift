@@ -377,7 +377,10 @@ private final class Quitter: ByteStreamHandler {
         func closed(_ reason: StreamCloseReason) {}
     }
 
-    @Test("a stream that is paused or closed by another stream's handler receives nothing more in that turn", arguments: ways)
+    @Test(
+        "a stream that is paused or closed by another stream's handler receives nothing more in that turn",
+        arguments: ways
+    )
     func turnOfMany(uring: UringUse) async throws {
         let shards = Shards(count: 1, uring: uring)
         let loop = shards[0].loop

@@ -29,10 +29,10 @@ import Testing
     }
 
     @Test("the less memory is left, the sooner it is checked again")
-    func timeout() {
-        #expect(MemoryHeadroom(free: 200 << 20, resident: 0).timeout == .milliseconds(200))
-        #expect(MemoryHeadroom(free: .max, resident: 0).timeout == .seconds(1))
-        #expect(MemoryHeadroom(free: 0, resident: 0).timeout == .milliseconds(50))
+    func checkInterval() {
+        #expect(MemoryHeadroom(free: 200 << 20, resident: 0).checkInterval == .milliseconds(200))
+        #expect(MemoryHeadroom(free: .max, resident: 0).checkInterval == .seconds(1))
+        #expect(MemoryHeadroom(free: 0, resident: 0).checkInterval == .milliseconds(50))
     }
 
     @Test(
@@ -81,7 +81,7 @@ import Testing
         try write("proc/self", "status", "Name:\tvencejo\nVmSize:\t 2000000 kB\nVmRSS:\t  300000 kB")
         try write("proc/self", "cgroup", group)
         for (name, text) in files { try write("sys/fs/cgroup" + folder, name, text) }
-        let room = MemoryHeadroom.look(root: root, addressSpace: addressSpace)
-        #expect(room == MemoryHeadroom(free: expected, resident: 307_200_000))
+        let headroom = MemoryHeadroom.look(root: root, addressSpace: addressSpace)
+        #expect(headroom == MemoryHeadroom(free: expected, resident: 307_200_000))
     }
 }

@@ -28,7 +28,7 @@ struct PartitionPair {
     @discardableResult
     mutating func log(_ add: (inout KeyEntryWriter) -> Void) -> [KeyPartition.Effect] {
         index += 1
-        var writer = KeyEntryWriter(timestamp: time, chance: random.next())
+        var writer = KeyEntryWriter(timestamp: time, randomSeed: random.next())
         let uses = owner.takeUses()
         if !uses.isEmpty { writer.uses(uses) }
         add(&writer)

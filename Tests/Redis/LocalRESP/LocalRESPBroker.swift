@@ -113,7 +113,7 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
 
     @discardableResult
     private func apply(_ partition: Int, _ write: (inout KeyEntryWriter) -> Void) -> KeyOutcome? {
-        var writer = KeyEntryWriter(timestamp: WallClock.now(), chance: chance.next())
+        var writer = KeyEntryWriter(timestamp: WallClock.now(), randomSeed: chance.next())
         write(&writer)
         index += 1
         var effects: [KeyPartition.Effect] = []

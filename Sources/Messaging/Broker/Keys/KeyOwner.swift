@@ -85,7 +85,7 @@ final class KeyOwner: Owner {
         let newCategories = categories(forLevel: state.keyspace.level)
         guard !isBegun || newLimit != nil || newCategories != nil || answersAhead else { return nil }
         // Uses the time of the newest entry, because a new cluster does not know its time yet.
-        var writer = KeyEntryWriter(timestamp: newestTime, chance: context.random.next())
+        var writer = KeyEntryWriter(timestamp: newestTime, randomSeed: context.random.next())
         if !isBegun { writer.begin(seed: context.random.next() | 1) }
         if let newLimit { writer.memoryLimit(newLimit) }
         if let newCategories { writer.categories(newCategories) }
@@ -155,7 +155,7 @@ final class KeyOwner: Owner {
     }
 
     private func newEntry(_ uses: [(database: Int, key: [UInt8])]) -> KeyEntryWriter {
-        var writer = KeyEntryWriter(timestamp: timeOfEntry(), chance: context.random.next())
+        var writer = KeyEntryWriter(timestamp: timeOfEntry(), randomSeed: context.random.next())
         if !uses.isEmpty { writer.uses(uses) }
         return writer
     }
@@ -178,7 +178,7 @@ final class KeyOwner: Owner {
         let limit = context.settings.slowElements
         let (length, effort) = withKeys { [entry] in $0.firstPart(ofEntry: entry, limit: limit) }
         estimate = (nil, effort)
-        return length < entry.count ? KeyEntryWriter.split(&entry, at: length, chance: context.random.next()) : nil
+        return length < entry.count ? KeyEntryWriter.split(&entry, at: length, randomSeed: context.random.next()) : nil
     }
 
     override func proposed(_ index: LogIndex, _ data: [UInt8]) {

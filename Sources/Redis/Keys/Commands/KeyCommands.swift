@@ -72,7 +72,7 @@ package final class KeyCommands: Sendable {
                 Row(
                     name: Array(name.utf8),
                     run: run,
-                    level: HiddenCommands.levels[name] ?? 1,
+                    level: HiddenCommands.levels[name] ?? FeatureLevel.initial,
                     takesMemory: false,
                     arity: -1,
                     flags: [],
@@ -131,7 +131,7 @@ package final class KeyCommands: Sendable {
         guard let name = arguments.first, let row = find(name) else { return 1 }
         guard row < records.count else { return rows[row].level }
         let subcommand = arguments.count > 1 ? records[row].subcommand(arguments[1]) : nil
-        return max(records[row].level(of: arguments), subcommand?.level(of: arguments) ?? 1)
+        return max(records[row].level(of: arguments), subcommand?.level(of: arguments) ?? FeatureLevel.initial)
     }
 
     static func lower(_ byte: UInt8) -> UInt8 { byte >= 65 && byte <= 90 ? byte | 32 : byte }

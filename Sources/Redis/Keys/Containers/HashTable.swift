@@ -140,7 +140,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
 
     /// Returns true if there is an entry at this slot and it has this key.
     func holds(_ key: [UInt8], at slot: Int32) -> Bool {
-        guard isPlace(slot) else { return false }
+        guard isOccupied(slot) else { return false }
         return read(slot) { chunk, index in chunk.hasKey(key, at: index) }
     }
 
@@ -300,7 +300,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
     // MARK: Coding, see HashTable+Coding.swift
 
     /// Returns true if there is an entry at this slot.
-    func isPlace(_ slot: Int32) -> Bool { slot >= 0 && slot < count }
+    func isOccupied(_ slot: Int32) -> Bool { slot >= 0 && slot < count }
 
     func next(of slot: Int32) -> Int32 { links[Int(slot)].next }
 
@@ -358,7 +358,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
     }
 
     /// Returns where the entry is in the order of `scan`.
-    func scanPlace(of slot: Int32) -> UInt64 { HashTable.reversed(hash(of: key(at: slot))) }
+    func scanPosition(of slot: Int32) -> UInt64 { HashTable.reversed(hash(of: key(at: slot))) }
 
     private static func reversed(_ value: UInt64) -> UInt64 {
         var v = value

@@ -1,7 +1,7 @@
 import Primitives
 
 /// An entry's metadata: what a table stores besides its key and value.
-package protocol EntryFacts: Sendable {
+package protocol EntryMetadata: Sendable {
     /// Everything except the deadline. Most entries have none, so it takes no space in their rows.
     associatedtype Fixed: BitwiseCopyable & Sendable
 
@@ -12,7 +12,7 @@ package protocol EntryFacts: Sendable {
 }
 
 /// The metadata of a field of a hash, or of a member of a set.
-package struct NoFacts: EntryFacts {
+package struct NoMetadata: EntryMetadata {
     init() {}
     package init(_ fixed: Void, expiresAt: Int64) {}
     package var fixed: Void { () }
@@ -25,7 +25,7 @@ package struct NoFacts: EntryFacts {
 /// array, `bytes`, in the order of the entries: the key, the deadline if there is one, and the value. A change of a
 /// length moves everything after it, which is at most 25 KiB. For a long key or a large value, `bytes` only has one
 /// byte, its index in `boxes`.
-package struct ValueChunk<Facts: EntryFacts>: TableChunk {
+package struct ValueChunk<Metadata: EntryMetadata>: TableChunk {
     /// The `keyCount` of a key in `boxes`.
     private static var long: UInt8 { 255 }
 
@@ -48,7 +48,7 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
         var keyCount: UInt8
         /// The form, `hasDeadline`, `isTaken` and `isPadded`.
         var flags: UInt8 = 0
-        var fixed: Facts.Fixed
+        var fixed: Metadata.Fixed
 
         var form: Form {
             get { Form(rawValue: flags & 7) ?? .none }
@@ -91,8 +91,8 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
 
     package var count: Int { rows.count }
 
-    package subscript(index: Int) -> Facts {
-        @inline(__always) get { Facts(rows[index].fixed, expiresAt: deadline(index)) }
+    package subscript(index: Int) -> Metadata {
+        @inline(__always) get { Metadata(rows[index].fixed, expiresAt: deadline(index)) }
         @inline(__always) set {
             rows[index].fixed = newValue.fixed
             if newValue.expiresAt != deadline(index) { setDeadline(index, newValue.expiresAt) }
@@ -101,10 +101,10 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
 
     /// Changes the metadata other than the deadline, which takes longer to find.
     @inline(__always)
-    mutating func changeFixed(at index: Int, _ body: (inout Facts) -> Void) {
-        var facts = Facts(rows[index].fixed, expiresAt: 0)
-        body(&facts)
-        rows[index].fixed = facts.fixed
+    mutating func changeFixed(at index: Int, _ body: (inout Metadata) -> Void) {
+        var metadata = Metadata(rows[index].fixed, expiresAt: 0)
+        body(&metadata)
+        rows[index].fixed = metadata.fixed
     }
 
     @inline(__always)
@@ -143,8 +143,9 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
     private func valueRange(_ index: Int) -> Range<Int> { rows[index].valueBegin..<end(of: index) }
 
     private func packedRange(_ index: Int) -> Range<Int> {
-        let room = valueRange(index)
-        return room.lowerBound..<room.upperBound - (rows[index].isPadded ? Int(bytes[room.upperBound - 1]) : 0)
+        let reserved = valueRange(index)
+        return reserved.lowerBound..<reserved.upperBound
+            - (rows[index].isPadded ? Int(bytes[reserved.upperBound - 1]) : 0)
     }
 
     func value(at index: Int) -> Value {
@@ -236,7 +237,7 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
 
     // Only boxed hashes have fields with deadlines.
     func nextDeadline(at index: Int) -> Int64 { boxedValue(index)?.nextDeadline ?? 0 }
-    func isSpent(at index: Int, _ now: Int64) -> Bool { boxedValue(index)?.isSpent(at: now) ?? false }
+    func isFullyExpired(at index: Int, _ now: Int64) -> Bool { boxedValue(index)?.isFullyExpired(at: now) ?? false }
 
     // These only return the addresses to prefetch. Prefetching here would copy the chunk and retain its arrays.
     typealias Address = UnsafeRawPointer?
@@ -297,7 +298,7 @@ package struct ValueChunk<Facts: EntryFacts>: TableChunk {
 
     // MARK: Entries
 
-    package mutating func append(_ key: [UInt8], _ content: Facts) {
+    package mutating func append(_ key: [UInt8], _ content: Metadata) {
         let (index, end) = (rows.count, bytes.count)
         let isLong = key.count > MemoryCosts.shortMax
         // Automatic growth would allocate more entries than a chunk can hold.

@@ -2,7 +2,7 @@
 typealias ObjectTable = HashTable<ObjectChunk>
 typealias ObjectChunk = ValueChunk<Keyspace.Object>
 
-extension Keyspace.Object: EntryFacts {
+extension Keyspace.Object: EntryMetadata {
     /// The numbers are in parts of two bytes, so that a row needs no padding.
     ///
     /// Of the version, 48 bits are kept, because WATCH only compares it with an earlier one. They last for nine years
@@ -70,8 +70,8 @@ extension HashTable where Chunk == ObjectChunk {
 
     func nextDeadline(at slot: Int32) -> Int64 { read(slot) { chunk, index in chunk.nextDeadline(at: index) } }
 
-    func isSpent(at slot: Int32, _ now: Int64) -> Bool {
-        read(slot) { chunk, index in chunk.isSpent(at: index, now) }
+    func isFullyExpired(at slot: Int32, _ now: Int64) -> Bool {
+        read(slot) { chunk, index in chunk.isFullyExpired(at: index, now) }
     }
 
     @discardableResult
@@ -83,9 +83,9 @@ extension HashTable where Chunk == ObjectChunk {
 }
 
 /// The table of a large hash, whose values are strings, or of a large set, whose members have no values.
-typealias MemberTable = HashTable<ValueChunk<NoFacts>>
+typealias MemberTable = HashTable<ValueChunk<NoMetadata>>
 
-extension HashTable where Chunk == ValueChunk<NoFacts> {
+extension HashTable where Chunk == ValueChunk<NoMetadata> {
     @inline(__always)
     func withMember<R>(at slot: Int32, _ body: (BorrowedBytes) -> R) -> R {
         read(slot) { chunk, index in chunk.withKey(at: index, body) }

@@ -137,7 +137,7 @@ struct ExpiryQueue: Sendable {
             if place == 0 {
                 name = try reader.readBytes(limit: reader.remaining, "deadlines")
             } else {
-                guard table.isPlace(slot) else { throw .malformed("deadlines") }
+                guard table.isOccupied(slot) else { throw .malformed("deadlines") }
                 name = table.key(at: slot)
             }
             let hash = table.hash(of: name)

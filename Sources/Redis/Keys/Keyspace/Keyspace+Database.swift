@@ -36,7 +36,7 @@ extension Keyspace.Database {
     /// See `Keyspace.slot`.
     mutating func liveSlot(_ key: [UInt8], at now: Int64) -> Int32? {
         guard let (slot, isDue, areFieldsDue) = find(key, at: now), !isDue else { return nil }
-        return areFieldsDue && objects.isSpent(at: slot, now) ? nil : slot
+        return areFieldsDue && objects.isFullyExpired(at: slot, now) ? nil : slot
     }
 
     @inline(never)
@@ -61,5 +61,5 @@ extension Keyspace.Database {
     mutating func holds(_ key: [UInt8], at slot: Int32) -> Bool { objects.holds(key, at: slot) }
 
     @inline(never)
-    mutating func isTaken(at slot: Int32) -> Bool { objects.isPlace(slot) && objects.isTaken(at: slot) }
+    mutating func isTaken(at slot: Int32) -> Bool { objects.isOccupied(slot) && objects.isTaken(at: slot) }
 }

@@ -29,7 +29,8 @@ extension Keyspace {
     func isLive(_ database: Int, _ slot: Int32) -> Bool {
         let deadline = databases[database].objects[slot].expiresAt
         if deadline != 0, deadline <= now { return false }
-        return !databases[database].hashDeadlines.hasDue(now) || !databases[database].objects.isSpent(at: slot, now)
+        return !databases[database].hashDeadlines.hasDue(now)
+            || !databases[database].objects.isFullyExpired(at: slot, now)
     }
 }
 
@@ -38,8 +39,8 @@ extension Value {
     var nextDeadline: Int64 { if case .hash(let held) = self { held.content.nextDeadline } else { 0 } }
 
     /// True for a hash whose fields are all past their deadlines.
-    func isSpent(at now: Int64) -> Bool {
-        if case .hash(let held) = self { held.content.isSpent(at: now) } else { false }
+    func isFullyExpired(at now: Int64) -> Bool {
+        if case .hash(let held) = self { held.content.isFullyExpired(at: now) } else { false }
     }
 
     /// The value without the fields that are past their deadlines.

@@ -115,7 +115,7 @@ extension Keyspace {
 
     /// Evicts keys before a logged command. Returns false if memory is still full and the command may need more.
     mutating func admits(_ arguments: [[UInt8]]) -> Bool {
-        if configuration.maxMemory == 0 || isReading || makeRoom(limit: Keyspace.evictionLimit) { return true }
+        if configuration.maxMemory == 0 || isReading || evictIfNeeded(limit: Keyspace.evictionLimit) { return true }
         // Replicas that do not know a command yet let it pass, and answer that it is unknown. This one must do so too.
         guard let row = commands.find(arguments[0]), commands.rows[row].level <= level else { return true }
         return !commands.rows[row].takesMemory
@@ -124,10 +124,10 @@ extension Keyspace {
     private var isOverLimit: Bool { configuration.maxMemory != 0 && Int64(memoryEstimate) > configuration.maxMemory }
 
     /// True if the limit is exceeded and no key may be evicted.
-    var isOutOfMemory: Bool { isOverLimit && !canMakeRoom }
+    var isOutOfMemory: Bool { isOverLimit && !canEvict }
 
     /// True if the limit is exceeded and there is a key that may be evicted.
-    var canMakeRoom: Bool {
+    var canEvict: Bool {
         guard isOverLimit, configuration.maxMemoryPolicy != .noEviction else { return false }
         return databases.indices.contains { evictableCount($0) > 0 }
     }
@@ -139,7 +139,7 @@ extension Keyspace {
     /// Evicts up to `limit` keys while the memory limit is exceeded. Returns false if it is exceeded and no key may be
     /// evicted.
     @discardableResult
-    mutating func makeRoom(limit: Int) -> Bool {
+    mutating func evictIfNeeded(limit: Int) -> Bool {
         var left = limit
         while isOverLimit {
             guard left > 0 else { return true }

@@ -71,7 +71,7 @@ extension Keyspace {
         guard (Keyspace.first...Keyspace.newest).contains(form) else {
             throw .unknown(field: "snapshot version", value: UInt64(form))
         }
-        let level = try form == Keyspace.first ? 1 : Keyspace.readLevel(&reader, commands)
+        let level = try form == Keyspace.first ? FeatureLevel.initial : Keyspace.readLevel(&reader, commands)
         self.init(seed: try reader.read(UInt64.self), level: level, commands: commands)
         now = Int64(bitPattern: try reader.read(UInt64.self))
         version = try reader.readVarint()

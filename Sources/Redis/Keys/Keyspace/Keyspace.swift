@@ -154,9 +154,9 @@ package struct Keyspace: Sendable {
         guard let slot = find(database, key) else { return nil }
         let deadline = databases[database].objects[slot].expiresAt
         guard deadline == 0 || deadline > now else { return nil }
-        let isSpent =
-            databases[database].hashDeadlines.hasDue(now) && databases[database].objects.isSpent(at: slot, now)
-        return isSpent ? nil : slot
+        let isFullyExpired =
+            databases[database].hashDeadlines.hasDue(now) && databases[database].objects.isFullyExpired(at: slot, now)
+        return isFullyExpired ? nil : slot
     }
 
     func exists(_ database: Int, _ key: [UInt8]) -> Bool { slot(database, key) != nil }

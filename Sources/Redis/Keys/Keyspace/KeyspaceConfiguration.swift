@@ -52,7 +52,7 @@ package struct KeyspaceConfiguration: Equatable, Sendable {
         /// True if the policy depends on how often keys are used.
         var isLFU: Bool { self == .volatileLFU || self == .allKeysLFU }
         /// The feature level that introduced this policy.
-        package var level: UInt16 { isLFU ? 2 : 1 }
+        package var level: UInt16 { isLFU ? FeatureLevel.keyspaceV2 : FeatureLevel.initial }
     }
 
     package init() {}

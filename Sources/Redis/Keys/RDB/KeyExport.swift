@@ -90,7 +90,7 @@ extension Keyspace {
             let from = place
             place = objects.scan(from, 1) { slot in
                 // The table may have shrunk, and a bucket then begins before the position where the last call ended.
-                guard objects.scanPlace(of: slot) >= from, isLive(call.database, slot) else { return }
+                guard objects.scanPosition(of: slot) >= from, isLive(call.database, slot) else { return }
                 KeyExport.append(
                     objects.key(at: slot),
                     objects.value(at: slot).live(at: now),

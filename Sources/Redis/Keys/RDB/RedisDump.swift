@@ -70,7 +70,9 @@ package enum RedisDump {
 
 extension RedisDump {
     /// The feature level that is needed to read a payload.
-    static func level(of payload: [UInt8]) -> UInt16 { payload.first.flatMap(RDBType.init)?.level ?? 1 }
+    static func level(of payload: [UInt8]) -> UInt16 {
+        payload.first.flatMap(RDBType.init)?.level ?? FeatureLevel.initial
+    }
 }
 
 /// The RDB types of values that can be read: all that DUMP has ever written, except those of modules.
@@ -104,8 +106,8 @@ enum RDBType: UInt8 {
         switch self {
         case .textSortedSet, .listZiplist, .sortedSetZiplist, .hashZiplist, .quicklistOfZiplists, .expiringHash,
             .expiringHashListpack:
-            2
-        default: 1
+            FeatureLevel.keyspaceV2
+        default: FeatureLevel.initial
         }
     }
 }
@@ -302,7 +304,7 @@ package struct RDBReader {
                             input.baseAddress! + position,
                             UnsafeMutableRawPointer(output.baseAddress!) + filled,
                             run,
-                            room: min(input.count - position, count - filled)
+                            capacity: min(input.count - position, count - filled)
                         )
                         position += run
                         filled += run
@@ -317,7 +319,7 @@ package struct RDBReader {
                         if distance < 8 {
                             for place in filled..<(filled + run) { output[place] = output[place - distance] }
                         } else {
-                            RDBReader.copy(target - distance, target, run, room: count - filled)
+                            RDBReader.copy(target - distance, target, run, capacity: count - filled)
                         }
                         filled += run
                     }
@@ -328,12 +330,12 @@ package struct RDBReader {
         return isComplete ? text : nil
     }
 
-    /// Copies `count` bytes, eight at a time. It may write more than that, up to `room` bytes. The bytes may overlap by
-    /// all but eight.
+    /// Copies `count` bytes, eight at a time. It may write more than that, up to `capacity` bytes. The bytes may
+    /// overlap by all but eight.
     @inline(__always)
-    private static func copy(_ from: UnsafeRawPointer, _ to: UnsafeMutableRawPointer, _ count: Int, room: Int) {
+    private static func copy(_ from: UnsafeRawPointer, _ to: UnsafeMutableRawPointer, _ count: Int, capacity: Int) {
         var done = 0
-        while done < count, done + 8 <= room {
+        while done < count, done + 8 <= capacity {
             to.storeBytes(
                 of: from.loadUnaligned(fromByteOffset: done, as: UInt64.self),
                 toByteOffset: done,

@@ -129,7 +129,7 @@ package struct KeyBatch: Equatable, Sendable {
     }
 
     /// The feature level from which replicas know all of the commands.
-    package var level: UInt16 { calls.map { KeyCommands.all.level(of: $0) }.max() ?? 1 }
+    package var level: UInt16 { calls.map { KeyCommands.all.level(of: $0) }.max() ?? FeatureLevel.initial }
 
     // MARK: Bytes
 
@@ -293,11 +293,11 @@ package struct KeyBatchWriter {
     package private(set) var writer = ByteWriter()
     package private(set) var count = 0
 
-    /// `memory` is an array that is no longer needed. Its memory is reused. `room` is the expected size in bytes.
-    package init(isRESP3: Bool, ticket: UInt64, memory: inout [UInt8], room: Int = 0) {
+    /// `memory` is an array that is no longer needed. Its memory is reused. `capacity` is the expected size in bytes.
+    package init(isRESP3: Bool, ticket: UInt64, memory: inout [UInt8], capacity: Int = 0) {
         swap(&writer.bytes, &memory)
         writer.bytes.removeAll(keepingCapacity: true)
-        writer.bytes.reserveCapacity(max(128, min(room, 128 << 10)))
+        writer.bytes.reserveCapacity(max(128, min(capacity, 128 << 10)))
         writer.write(KeyBatch.Kind.commands.rawValue)
         writer.write(UInt8(isRESP3 ? 1 : 0))
         writer.writeVarint(ticket)

@@ -34,11 +34,11 @@ package struct KeyEntryWriter {
         case categories = 10
     }
 
-    package init(timestamp: Timestamp, chance: UInt64) {
+    package init(timestamp: Timestamp, randomSeed: UInt64) {
         writer = ByteWriter(capacity: 512)
         writer.write(KeyEntryWriter.version)
         writer.writeVarint(timestamp)
-        writer.write(chance)
+        writer.write(randomSeed)
     }
 
     package var isEmpty: Bool { count == 0 }
@@ -120,9 +120,9 @@ extension KeyEntryWriter {
     }
 
     /// Cuts an entry at the end of a batch. Returns the rest as an entry whose time is still to be set.
-    package static func split(_ entry: inout [UInt8], at length: Int, chance: UInt64) -> [UInt8] {
+    package static func split(_ entry: inout [UInt8], at length: Int, randomSeed: UInt64) -> [UInt8] {
         defer { entry = Array(entry[..<length]) }
-        return KeyEntryWriter(timestamp: 0, chance: chance).bytes + entry[length...]
+        return KeyEntryWriter(timestamp: 0, randomSeed: randomSeed).bytes + entry[length...]
     }
 
     /// Visits the batches of an entry, each with the position of its end.

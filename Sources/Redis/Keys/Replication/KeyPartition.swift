@@ -139,7 +139,7 @@ package struct KeyPartition: Sendable {
             case .expire:
                 hasMoreDue = keyspace.expireDue(limit: KeyPartition.expireLimit)
                 keyspace.timeOutWaiters()
-                keyspace.makeRoom(limit: KeyPartition.expireLimit)
+                keyspace.evictIfNeeded(limit: KeyPartition.expireLimit)
             case .forget:
                 for _ in 0..<(try reader.readCount(limit: 1 << 20, "relays")) {
                     forget(RelayID(rawValue: try reader.read(UInt64.self)))
@@ -411,7 +411,7 @@ package struct KeyPartition: Sendable {
     /// waits have timed out.
     package func isDue(_ time: Timestamp) -> Bool {
         let time = Int64(clamping: time)
-        if hasMoreDue || keyspace.canMakeRoom || keyspace.hasDue(time) { return true }
+        if hasMoreDue || keyspace.canEvict || keyspace.hasDue(time) { return true }
         return keyspace.nextTimeout.map { $0 <= time } ?? false
     }
 }

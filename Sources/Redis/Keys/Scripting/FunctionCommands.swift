@@ -294,12 +294,12 @@ extension Keyspace {
 
 extension RedisDump {
     /// The opcode that precedes each library (`RDB_OPCODE_FUNCTION2`).
-    private static let libraryMark: UInt8 = 245
+    private static let libraryOpcode: UInt8 = 245
 
     static func encode(libraries: [[UInt8]]) -> [UInt8] {
         var writer = RDBWriter()
         for source in libraries {
-            writer.bytes.append(libraryMark)
+            writer.bytes.append(libraryOpcode)
             writer.string(source)
         }
         return sealed(writer.bytes)
@@ -309,7 +309,7 @@ extension RedisDump {
         var reader = RDBReader(payload.dropLast(10), limit: FunctionLibraries.bytesMax)
         var libraries: [[UInt8]] = []
         while !reader.isAtEnd {
-            guard reader.byte() == libraryMark else { throw .message("ERR given type is not a function") }
+            guard reader.byte() == libraryOpcode else { throw .message("ERR given type is not a function") }
             guard let source = reader.string() else {
                 throw .message("ERR failed loading the given functions payload")
             }

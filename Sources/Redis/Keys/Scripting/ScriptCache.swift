@@ -7,7 +7,7 @@ import Primitives
 /// in Redis.
 struct ScriptCache: Sendable {
     /// The maximum number of scripts cached by EVAL, as in Redis 7.4.
-    static let passingMax = 500
+    static let evictableMax = 500
     /// The size limit for all scripts together.
     static let bytesMax = 16 << 20
 
@@ -63,7 +63,7 @@ struct ScriptCache: Sendable {
         rows[digest] = Row(source: source, isLoaded: isLoaded, lastUse: uses)
         byteCount += cost
         if isLoaded { loadedBytes += cost } else { passingCount += 1 }
-        while passingCount > ScriptCache.passingMax || byteCount > ScriptCache.bytesMax { forgetOldest() }
+        while passingCount > ScriptCache.evictableMax || byteCount > ScriptCache.bytesMax { forgetOldest() }
         return true
     }
 

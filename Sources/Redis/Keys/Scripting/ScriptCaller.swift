@@ -90,11 +90,11 @@ package struct ScriptCaller: Sendable {
 
 extension Keyspace {
     /// Runs the command, and notes what its script calls.
-    mutating func runTelling(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
+    mutating func runReportingCalls(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         guard call.count > 1 else { throw .syntax }
         let engine = scriptEngine()
-        engine.tellsCalls = true
-        defer { engine.tellsCalls = false }
+        engine.reportsCalls = true
+        defer { engine.reportsCalls = false }
         var inner = call
         inner.arguments.removeFirst()
         execute(inner, &reply)

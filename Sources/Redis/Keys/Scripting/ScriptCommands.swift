@@ -247,7 +247,7 @@ extension Keyspace {
                 isReadOnly: isReadOnly,
                 mayExceedMemory: mayExceedMemory,
                 caller: engine.caller,
-                tellsCalls: engine.tellsCalls,
+                reportsCalls: engine.reportsCalls,
                 channelLimits: engine.channelLimits
             )
             defer { run.pointee.end() }

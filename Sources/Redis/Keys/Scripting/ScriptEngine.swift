@@ -31,7 +31,7 @@ final class ScriptEngine: @unchecked Sendable {
     /// Limits what scripts may call. Nil means unrestricted.
     var caller: ScriptCaller?
     /// True if scripts note what they call.
-    var tellsCalls = false
+    var reportsCalls = false
     /// Limits what scripts may publish: encoded `ChannelLimits`.
     var channelLimits: [UInt8] = []
     private(set) var history = ScriptHistory()

@@ -15,7 +15,7 @@ struct ScriptRun {
     private var isAtReplica = false
     private var mayExceedMemory = false
     private var caller: ScriptCaller?
-    private var tellsCalls = false
+    private var reportsCalls = false
     private var channelLimits: [UInt8] = []
     /// True if memory was full when the script started.
     private var isOutOfMemory = false
@@ -35,12 +35,12 @@ struct ScriptRun {
         isReadOnly: Bool,
         mayExceedMemory: Bool,
         caller: ScriptCaller?,
-        tellsCalls: Bool,
+        reportsCalls: Bool,
         channelLimits: [UInt8]
     ) {
         self.keys = keys
         self.caller = caller
-        self.tellsCalls = tellsCalls
+        self.reportsCalls = reportsCalls
         self.channelLimits = channelLimits
         command.database = database
         command.isFromScript = true
@@ -126,7 +126,7 @@ struct ScriptRun {
             reply.error("ERR \(name) command is not allowed with BLOCK option from scripts")
             return nil
         }
-        if tellsCalls { tellCall() }
+        if reportsCalls { reportCall() }
         visits += min(keys.pointee.visits(of: command), 1 << 32)
         let bytesBefore = keys.pointee.keyBytes
         keys.pointee.run(row, command, &reply)
@@ -209,7 +209,7 @@ struct ScriptRun {
     private func callerRefusal(_ name: String, _ command: Command?) -> String? {
         guard let refusal = caller?.refusal(name, command, self.command.arguments) else { return nil }
         if let entry = refusal.entry, let keys,
-            keys.pointee.notes.count < (tellsCalls ? ScriptNote.callsMax : ScriptNote.refusalsMax)
+            keys.pointee.notes.count < (reportsCalls ? ScriptNote.callsMax : ScriptNote.refusalsMax)
         {
             keys.pointee.notes.append(entry)
         }
@@ -222,7 +222,7 @@ struct ScriptRun {
         if command.isWord(0, "flushdb") { keys.pointee.scriptFlushes.append(.database) }
     }
 
-    private func tellCall() {
+    private func reportCall() {
         guard let keys, keys.pointee.notes.count < ScriptNote.callsMax else { return }
         keys.pointee.notes.append(.made(command))
     }
@@ -303,14 +303,15 @@ struct ScriptRun {
         case "publish", "spublish", "wait": arguments = 2...2
         case "cluster", "slowlog": arguments = 1...Int.max
         // A script can store an error message, so the message must match that of replicas on older versions.
-        case "pubsub" where keys?.pointee.level ?? 1 >= 3: return ScriptRun.noSubscribers
+        case "pubsub" where keys?.pointee.level ?? FeatureLevel.initial >= FeatureLevel.keyspaceV3:
+            return ScriptRun.noSubscribers
         default: return ScriptRun.forbiddenNames.contains(name) ? ScriptRun.forbidden : ScriptRun.unknown
         }
         guard arguments.contains(command.count - 1) else { return ScriptRun.wrongCount }
         if let refusal = callerRefusal(name, nil) { return refusal }
-        if tellsCalls { tellCall() }
+        if reportsCalls { reportCall() }
         switch name {
-        case "time": tellTime()
+        case "time": writeTime()
         case "echo": reply.bulk(command[1])
         case "ping":
             switch command.count {
@@ -332,7 +333,7 @@ struct ScriptRun {
         return nil
     }
 
-    private mutating func tellTime() {
+    private mutating func writeTime() {
         if time == 0, let keys {
             time = keys.pointee.scripts.time(keys.pointee.now, isReading: keys.pointee.isReading)
         }

@@ -47,7 +47,7 @@ struct JSONReader {
 
     private func begin(isArray: Bool) throws(LuaError) -> LuaTable {
         let depth = containers.count + 1
-        guard depth <= settings[.decodeDepth], StackLimit.hasRoom(for: isArray ? 2 : 3, behind: used) else {
+        guard depth <= settings[.decodeDepth], StackLimit.hasSpace(for: isArray ? 2 : 3, behind: used) else {
             throw call.error("Found too many nested data structures (\(depth)) at character \(scanner.position)")
         }
         return try call.table()

@@ -90,7 +90,7 @@ struct JSONWriter {
 
     private mutating func begin(_ table: LuaTable) throws(LuaError) {
         let depth = containers.count + 1
-        guard depth <= settings[.encodeDepth], StackLimit.hasRoom(for: 3, behind: used) else {
+        guard depth <= settings[.encodeDepth], StackLimit.hasSpace(for: 3, behind: used) else {
             throw call.error("Cannot serialise, excessive nesting (\(depth))")
         }
         let count = try arrayCount(table)

@@ -22,7 +22,7 @@ package enum MessagePackLibrary {
 
     private static func pack(_ call: LuaCall) throws(LuaError) {
         guard call.count > 0 else { throw call.argumentError(-1, "MessagePack pack needs input.") }
-        guard StackLimit.hasRoom(for: call.count, behind: call.count) else {
+        guard StackLimit.hasSpace(for: call.count, behind: call.count) else {
             throw call.argumentError(-1, "Too many arguments for MessagePack pack.")
         }
         var writer = MessagePackWriter(call)

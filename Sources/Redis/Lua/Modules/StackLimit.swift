@@ -4,9 +4,9 @@ enum StackLimit {
     private static let max = 8000
 
     /// True if `count` more values fit on top of `used`.
-    static func hasRoom(for count: Int, behind used: Int) -> Bool { used + count <= max }
+    static func hasSpace(for count: Int, behind used: Int) -> Bool { used + count <= max }
 
     static func require(_ count: Int, behind used: Int, _ call: LuaCall, _ text: String) throws(LuaError) {
-        guard hasRoom(for: count, behind: used) else { throw call.error("stack overflow (\(text))") }
+        guard hasSpace(for: count, behind: used) else { throw call.error("stack overflow (\(text))") }
     }
 }

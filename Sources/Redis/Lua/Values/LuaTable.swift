@@ -266,7 +266,7 @@ package struct LuaTable {
             return
         }
         if value.isNil { return }
-        if body.pointee.entryCount == body.pointee.entryCapacity { makeRoom() }
+        if body.pointee.entryCount == body.pointee.entryCapacity { compactOrGrow() }
         let place = body.pointee.entryCount
         let entry = body.pointee.entries.unsafelyUnwrapped + place
         entry.initialize(to: Entry(key: key, value: value, hash: hash, next: -1))
@@ -308,7 +308,7 @@ package struct LuaTable {
     }
 
     /// Drops entries without a value, and doubles the capacity if that frees less than a quarter of it.
-    private func makeRoom() {
+    private func compactOrGrow() {
         var live = 0
         for place in 0..<body.pointee.entryCount where !body.pointee.entries.unsafelyUnwrapped[place].value.isNil {
             live += 1

@@ -62,7 +62,7 @@ struct BatchBuilder {
     /// `capacity` is the expected size in bytes.
     mutating func begin(partition: Int, ticket: UInt64, isRESP3: Bool, capacity: Int) {
         assert(isEmpty, "the previous batch was taken")
-        writer = KeyBatchWriter(isRESP3: isRESP3, ticket: ticket, memory: &memory, room: capacity)
+        writer = KeyBatchWriter(isRESP3: isRESP3, ticket: ticket, memory: &memory, capacity: capacity)
         rows.removeAll(keepingCapacity: true)
         self.partition = partition
         self.ticket = ticket

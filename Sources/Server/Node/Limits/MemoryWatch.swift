@@ -36,7 +36,7 @@ final class MemoryWatch: Sendable {
             let largest = state.keyspaces.values.max() ?? 0
             let isShort = headroom.isShort(isStill: state.isShort, largestKeyspace: largest)
             defer { state.isShort = isShort }
-            state.nextCheck = now + headroom.timeout
+            state.nextCheck = now + headroom.checkInterval
             return (isShort, isShort != state.isShort)
         }
         if hasChanged { report(isShort, headroom) }

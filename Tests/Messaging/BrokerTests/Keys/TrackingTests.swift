@@ -152,7 +152,7 @@ struct TrackingTests {
             case expire
         }
         func sequence(_ parts: Part...) -> UInt64? {
-            var writer = KeyEntryWriter(timestamp: 1, chance: 2)
+            var writer = KeyEntryWriter(timestamp: 1, randomSeed: 2)
             for part in parts {
                 switch part {
                 case .batch(let number):

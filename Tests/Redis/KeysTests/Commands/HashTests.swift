@@ -145,7 +145,7 @@ import Testing
             }
             var one = Xoshiro256(seed: 4)
             var two = Xoshiro256(seed: 4)
-            for _ in 0..<100 { #expect(hash.randomPlace(&one) == again.randomPlace(&two)) }
+            for _ in 0..<100 { #expect(hash.randomPosition(&one) == again.randomPosition(&two)) }
             var first: [[UInt8]] = []
             var second: [[UInt8]] = []
             let cursor = hash.scan(0, 50) { field, _ in first.append(field) }

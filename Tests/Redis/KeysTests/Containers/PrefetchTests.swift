@@ -27,7 +27,7 @@ import Testing
         at index: LogIndex,
         from sequence: UInt64
     ) throws -> [KeyOutcome] {
-        var writer = KeyEntryWriter(timestamp: 1_700_000_000_000, chance: index)
+        var writer = KeyEntryWriter(timestamp: 1_700_000_000_000, randomSeed: index)
         if index == 1 { writer.begin(seed: 11) }
         for (offset, batch) in batches.enumerated() {
             let number = sequence + UInt64(offset)

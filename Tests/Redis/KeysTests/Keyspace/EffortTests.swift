@@ -11,7 +11,7 @@ struct EffortTests {
 
     /// Each of `list`, `set`, `hash`, `zset` and `stream` has 100 elements, and `few` has one.
     init() throws {
-        var writer = KeyEntryWriter(timestamp: 1, chance: 1)
+        var writer = KeyEntryWriter(timestamp: 1, randomSeed: 1)
         writer.begin(seed: 1)
         writer.level(3)
         var effects: [KeyPartition.Effect] = []
@@ -31,7 +31,7 @@ struct EffortTests {
     private func entry(_ item: KeyBatch.Item) -> [UInt8] {
         var batch = KeyBatch(kind: .commands)
         batch.items = [.command(database: 0, arguments: arguments("GET key")), item]
-        var writer = KeyEntryWriter(timestamp: 1, chance: 1)
+        var writer = KeyEntryWriter(timestamp: 1, randomSeed: 1)
         writer.uses([(0, Array("list".utf8))])
         writer.forget([RelayID(rawValue: 9)])
         writer.batch(

@@ -42,7 +42,7 @@ import Testing
         init() throws { try apply { $0.begin(seed: 5) } }
 
         mutating func apply(_ write: (inout KeyEntryWriter) -> Void) throws {
-            var writer = KeyEntryWriter(timestamp: 1_700_000_000_000 + index, chance: 7)
+            var writer = KeyEntryWriter(timestamp: 1_700_000_000_000 + index, randomSeed: 7)
             write(&writer)
             index += 1
             var effects: [KeyPartition.Effect] = []
@@ -56,7 +56,7 @@ import Testing
             batch.items = [.command(database: 0, arguments: words)]
             sequence += 1
             let number = sequence
-            var writer = KeyEntryWriter(timestamp: 1_700_000_000_000 + index, chance: 7)
+            var writer = KeyEntryWriter(timestamp: 1_700_000_000_000 + index, randomSeed: 7)
             writer.batch(
                 relay: RelayID(rawValue: 1),
                 sequence: number,

@@ -32,7 +32,7 @@ import Testing
             let words = step % 8 == 7 ? mixed.next() : border.next()
             redis.keys.now = border.now
             redis.keys.random = Xoshiro256(seed: UInt64(step))
-            redis.keys.makeRoom(limit: 10)
+            redis.keys.evictIfNeeded(limit: 10)
             note(redis.raw(words))
             note(Array("\(redis.keys.memoryEstimate) \(redis.keys.random.next())".utf8))
             if step % 50 == 0 {

@@ -59,12 +59,12 @@ import Testing
             return writer.bytes
         }
         #expect(add(script(-1), isLoaded: true))
-        for number in 0..<ScriptCache.passingMax { #expect(add(script(number))) }
+        for number in 0..<ScriptCache.evictableMax { #expect(add(script(number))) }
         #expect(finds(0))
         #expect(finds(1, isReading: true))
         #expect(add(script(1000)))
         #expect(cache.contains(SHA1(script(0))) && !cache.contains(SHA1(script(1))))
-        #expect(cache.contains(SHA1(script(-1))) && cache.count == ScriptCache.passingMax + 1)
+        #expect(cache.contains(SHA1(script(-1))) && cache.count == ScriptCache.evictableMax + 1)
         let long = [UInt8](repeating: 32, count: ScriptCache.bytesMax / 2)
         #expect(add(long, isLoaded: true))
         #expect(!add(long + [32], isLoaded: true))

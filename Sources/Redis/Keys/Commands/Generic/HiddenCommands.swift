@@ -5,7 +5,10 @@ import RESP
 /// commands may not.
 enum HiddenCommands {
     /// The feature levels of those that version 0.1.0 does not know.
-    static let levels: [String: UInt16] = [".as": 2, ".describe": 3, ".part": 2, ".run": 2, ".sizes": 3, ".tell": 3]
+    static let levels: [String: UInt16] = [
+        ".as": FeatureLevel.scripting, ".describe": FeatureLevel.keyspaceV3, ".part": FeatureLevel.largeCommands,
+        ".run": FeatureLevel.largeCommands, ".sizes": FeatureLevel.scriptLimits, ".tell": FeatureLevel.keyspaceV3,
+    ]
 
     static let handlers: [String: Handler] = [
         ".as": { (keys, call, reply) throws(CommandError) in try keys.runLimited(call, &reply) },
@@ -21,7 +24,7 @@ enum HiddenCommands {
         ".part": { (keys, call, reply) throws(CommandError) in try keys.addPart(call, &reply) },
         ".run": { (keys, call, reply) throws(CommandError) in try keys.runParts(call, &reply) },
         ".sizes": { (keys, call, reply) throws(CommandError) in try keys.runSized(call, &reply) },
-        ".tell": { (keys, call, reply) throws(CommandError) in try keys.runTelling(call, &reply) },
+        ".tell": { (keys, call, reply) throws(CommandError) in try keys.runReportingCalls(call, &reply) },
         ".slotcount": { (keys, call, reply) throws(CommandError) in try keys.countSlot(call, &reply) },
         ".slotkeys": { (keys, call, reply) throws(CommandError) in try keys.keysOfSlot(call, &reply) },
     ]

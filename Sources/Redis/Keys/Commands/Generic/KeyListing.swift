@@ -13,7 +13,7 @@ package enum KeyListing {
                 let value = database.objects.value(at: slot)
                 let hash = HashValue.unwrap(value)
                 guard object.expiresAt == 0 || object.expiresAt > horizon else { return true }
-                if let hash, hash.isSpent(at: Int64(clamping: horizon)) { return true }
+                if let hash, hash.isFullyExpired(at: Int64(clamping: horizon)) { return true }
                 body { writer in
                     writer.writeVarint(UInt64(number))
                     writer.writeBytes(key)

@@ -68,10 +68,10 @@ private struct GeoSearch {
         case .search: break
         case .searchStore: target = call[1]
         }
-        var place = PlaceWords()
+        var place = AreaOptions()
         var index = form.firstOption
         while index < call.count {
-            if let used = try form.isSearch ? readPlace(call, index, set, &place) : readTarget(call, index, form) {
+            if let used = try form.isSearch ? readAreaOption(call, index, set, &place) : readTarget(call, index, form) {
                 index += used
             } else {
                 index += try readOption(call, index, form)
@@ -84,16 +84,16 @@ private struct GeoSearch {
     }
 
     /// The options of GEOSEARCH that have been given.
-    private struct PlaceWords {
+    private struct AreaOptions {
         var (member, position, circle, box) = (false, false, false, false)
     }
 
     /// Reads an option that says where to search. Returns the number of arguments, or nil if it is another option.
-    private mutating func readPlace(
+    private mutating func readAreaOption(
         _ call: Call,
         _ index: Int,
         _ set: SortedSetValue?,
-        _ place: inout PlaceWords
+        _ place: inout AreaOptions
     ) throws(CommandError) -> Int? {
         let left = call.count - index - 1
         if call.isWord(index, "frommember"), left >= 1, !place.position {
@@ -153,7 +153,7 @@ private struct GeoSearch {
         return 1
     }
 
-    private mutating func check(_ call: Call, _ form: GeoSearchForm, _ place: PlaceWords) throws(CommandError) {
+    private mutating func check(_ call: Call, _ form: GeoSearchForm, _ place: AreaOptions) throws(CommandError) {
         if target != nil, withDistance || withHash || withPosition {
             let what = form.isSearch ? "GEOSEARCHSTORE" : "STORE option in GEORADIUS"
             throw .message("ERR \(what) is not compatible with WITHDIST, WITHHASH and WITHCOORD options")

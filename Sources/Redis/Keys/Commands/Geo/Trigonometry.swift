@@ -76,10 +76,10 @@ enum Trigonometry {
 
     /// x + x³/6 + 3x⁵/40 + …: each coefficient is the probability of as many heads as tails, divided by the power.
     private static let asinCoefficients: [Double] = {
-        var chance = 1.0
+        var probability = 1.0
         return (0..<24).map { pairs in
-            if pairs > 0 { chance *= (2 * Double(pairs) - 1) / (2 * Double(pairs)) }
-            return chance / Double(2 * pairs + 1)
+            if pairs > 0 { probability *= (2 * Double(pairs) - 1) / (2 * Double(pairs)) }
+            return probability / Double(2 * pairs + 1)
         }.reversed()
     }()
 

@@ -294,7 +294,7 @@ extension Keyspace {
     mutating func hrandfield(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         guard call.count > 2 else {
             guard let hash = try hash(call) else { return reply.null() }
-            return reply.bulk(hash[hash.randomPlace(&random)].field)
+            return reply.bulk(hash[hash.randomPosition(&random)].field)
         }
         let count = try call.integer(2)
         if count == Int64.min {
@@ -320,13 +320,13 @@ extension Keyspace {
         }
         if count < 0 {
             for _ in 0..<amount {
-                write(hash[hash.randomPlace(&random)])
+                write(hash[hash.randomPosition(&random)])
                 guard reply.count - mark <= configuration.protoMaxBulkLength else {
                     throw .message("ERR the reply exceeds proto-max-bulk-len")
                 }
             }
         } else {
-            for place in hash.randomPlaces(amount, &random) { write(hash[place]) }
+            for place in hash.randomPositions(amount, &random) { write(hash[place]) }
         }
     }
 

@@ -96,7 +96,7 @@ package struct HashValue: ContainerValue {
         let known = table.find(field)
         var former: Int?
         if let known { former = table.withValue(at: known) { $0.count } }
-        table.setValue(value, at: known ?? table.insert(field, NoFacts()))
+        table.setValue(value, at: known ?? table.insert(field, NoMetadata()))
         return former
     }
 
@@ -129,7 +129,7 @@ package struct HashValue: ContainerValue {
     private mutating func convert() {
         var table = MemberTable(seed: seed)
         forEach { field, value in
-            let slot = table.insert([UInt8](field), NoFacts())
+            let slot = table.insert([UInt8](field), NoMetadata())
             table.setValue([UInt8](value), at: slot)
         }
         tableBytes = pairs.payload
@@ -161,7 +161,7 @@ package struct HashValue: ContainerValue {
     }
 
     /// Returns true if all fields are past their deadlines.
-    func isSpent(at now: Int64) -> Bool {
+    func isFullyExpired(at now: Int64) -> Bool {
         !deadlines.isEmpty && deadlines[0].count == count && deadlines[0].last <= now
     }
 
@@ -199,7 +199,7 @@ package struct HashValue: ContainerValue {
     }
 
     /// The hash must not be empty.
-    func randomPlace(_ random: inout Xoshiro256) -> Int { Int(random.below(UInt64(count))) }
+    func randomPosition(_ random: inout Xoshiro256) -> Int { Int(random.below(UInt64(count))) }
 
     /// Like `HashTable.scan`, but a small hash is returned as a whole.
     func scan(_ cursor: UInt64, _ wanted: Int, _ body: (_ field: [UInt8], _ value: [UInt8]) -> Void) -> UInt64 {
@@ -245,7 +245,7 @@ package struct HashValue: ContainerValue {
             var value: [UInt8] = []
             let table = try MemberTable(from: &reader) { (reader) throws(DecodeError) in
                 value = try reader.readBytes(limit: reader.remaining, "hash value")
-                return NoFacts()
+                return NoMetadata()
             } placed: { table, slot in
                 table.setValue(value, at: slot)
             }

@@ -43,15 +43,15 @@ struct LiveHash {
 
     // MARK: Random selection
 
-    /// The pair at a position that `randomPlace` or `randomPlaces` returned.
+    /// The pair at a position that `randomPosition` or `randomPositions` returned.
     subscript(_ place: Int) -> HashValue.Pair { hash[place] }
 
     private var places: [Int] { (0..<hash.count).filter { now == 0 || isLive(hash[$0].field) } }
 
     /// There must be a field.
-    func randomPlace(_ random: inout Xoshiro256) -> Int {
+    func randomPosition(_ random: inout Xoshiro256) -> Int {
         for _ in 0..<100 {
-            let place = hash.randomPlace(&random)
+            let place = hash.randomPosition(&random)
             if now == 0 || isLive(hash[place].field) { return place }
         }
         // Nearly all fields are past their deadlines.
@@ -61,7 +61,7 @@ struct LiveHash {
 
     /// Returns `amount` different positions. Each combination is equally likely. All positions are returned in their
     /// order.
-    func randomPlaces(_ amount: Int, _ random: inout Xoshiro256) -> [Int] {
+    func randomPositions(_ amount: Int, _ random: inout Xoshiro256) -> [Int] {
         if amount == count { return places }
         var chosen: [Int] = []
         chosen.reserveCapacity(amount)
@@ -76,7 +76,7 @@ struct LiveHash {
         } else {
             var known: Set<Int> = []
             while chosen.count < amount {
-                let place = randomPlace(&random)
+                let place = randomPosition(&random)
                 if known.insert(place).inserted { chosen.append(place) }
             }
         }

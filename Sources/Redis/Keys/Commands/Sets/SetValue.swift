@@ -120,7 +120,7 @@ package struct SetValue: ContainerValue {
     }
 
     private mutating func addToTable(_ member: [UInt8]) -> Bool {
-        guard table[0].add(member, NoFacts()) else { return false }
+        guard table[0].add(member, NoMetadata()) else { return false }
         tableBytes += member.count
         return true
     }
@@ -262,7 +262,7 @@ package struct SetValue: ContainerValue {
             small = words.bytes
         case .table:
             small = .unused
-            table = [try MemberTable(from: &reader) { (_) throws(DecodeError) in NoFacts() }]
+            table = [try MemberTable(from: &reader) { (_) throws(DecodeError) in NoMetadata() }]
             var bytes = 0
             forEach { bytes += $0.count }
             tableBytes = bytes

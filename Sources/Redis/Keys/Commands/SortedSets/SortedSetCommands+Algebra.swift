@@ -39,7 +39,7 @@ private enum ScoredSet {
     func forEach(_ body: ([UInt8], Double) -> Bool) {
         switch self {
         case .none: break
-        case .sorted(let set): set.forEachPlace(body)
+        case .sorted(let set): set.forEachByPosition(body)
         case .plain(let set): for member in set.all { guard body(member, 1) else { return } }
         }
     }

@@ -164,7 +164,7 @@ package struct SortedSetValue: ContainerValue {
     }
 
     /// Visits the rows in the order of their positions, until `body` returns false.
-    func forEachPlace(_ body: (_ member: [UInt8], _ score: Double) -> Bool) {
+    func forEachByPosition(_ body: (_ member: [UInt8], _ score: Double) -> Bool) {
         if let scores = table?.scores { return scores.forEach { _, member, score in body(member, score) } }
         for row in all where !body(row.member, row.score) { return }
     }

@@ -117,8 +117,8 @@ struct StreamNode: Sendable {
         if fields.isEmpty { baseMilliseconds = id.ms }
         let size = StreamNode.replyBytes(words)
         // A varint takes less space than a line of RESP, and the numbers before the values take 30 bytes at most.
-        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: size + 30) { room in
-            var draft = Draft(room)
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: size + 30) { buffer in
+            var draft = Draft(buffer)
             for index in stride(from: words.startIndex, to: words.endIndex, by: 2) { draft.text(words[index]) }
             var isAsBefore = false
             if count > 0 {
@@ -130,7 +130,7 @@ struct StreamNode: Sendable {
             useFields(draft.bytes, count: words.count / 2)
             footprint += Self.footprint(0, isAsBefore ? nil : draft.bytes)
 
-            draft = Draft(room)
+            draft = Draft(buffer)
             draft.varint(id.ms - baseMilliseconds)
             draft.varint(id.seq)
             draft.varint(UInt64(lastRun))
@@ -230,8 +230,8 @@ extension StreamNode.Entry {
     func appendReply(to output: inout [UInt8]) {
         // A line with a length and the end of the text take 25 bytes at most.
         let bound = fields.count + values.count + (2 * pairCount + 1) * 25
-        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: bound) { room in
-            var draft = Draft(room)
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: bound) { buffer in
+            var draft = Draft(buffer)
             draft.line(UInt8(ascii: "*"), 2 * pairCount)
             forEachWord { word in
                 draft.line(UInt8(ascii: "$"), word.count)
@@ -245,22 +245,22 @@ extension StreamNode.Entry {
 
 /// Writes into memory that is known to be large enough.
 private struct Draft {
-    private let room: UnsafeMutableBufferPointer<UInt8>
+    private let buffer: UnsafeMutableBufferPointer<UInt8>
     private(set) var count = 0
 
-    init(_ room: UnsafeMutableBufferPointer<UInt8>) { self.room = room }
+    init(_ buffer: UnsafeMutableBufferPointer<UInt8>) { self.buffer = buffer }
 
-    var bytes: BorrowedBytes { BorrowedBytes(rebasing: room[..<count]) }
+    var bytes: BorrowedBytes { BorrowedBytes(rebasing: buffer[..<count]) }
 
     @inline(__always)
     private mutating func byte(_ value: UInt8) {
-        room[count] = value
+        buffer[count] = value
         count &+= 1
     }
 
     @inline(__always)
     mutating func raw(_ content: BorrowedBytes) {
-        UnsafeMutableRawBufferPointer(room).put(content, at: count)
+        UnsafeMutableRawBufferPointer(buffer).put(content, at: count)
         count &+= content.count
     }
 
@@ -286,7 +286,7 @@ private struct Draft {
             byte(UInt8(ascii: "0") + UInt8(number))
         } else {
             count += StreamNode.lineBytes(number) - 3
-            _ = Decimal.write(UInt64(number), before: count, in: room)
+            _ = Decimal.write(UInt64(number), before: count, in: buffer)
         }
         endLine()
     }
