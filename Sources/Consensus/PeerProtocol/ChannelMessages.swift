@@ -104,7 +104,7 @@ extension ByteWriter {
         }
     }
 
-    private mutating func write(_ place: SchedulePlace) {
+    private mutating func write(_ place: SchedulePosition) {
         writeVarint(place.due)
         writeVarint(place.serial)
     }
@@ -166,8 +166,8 @@ extension PeerDecoder {
         }
     }
 
-    private mutating func schedulePlace() throws(DecodeError) -> SchedulePlace {
-        SchedulePlace(due: try reader.readVarint(), serial: try reader.readVarint())
+    private mutating func schedulePlace() throws(DecodeError) -> SchedulePosition {
+        SchedulePosition(due: try reader.readVarint(), serial: try reader.readVarint())
     }
 
     private mutating func glob() throws(DecodeError) -> Glob {

@@ -13,7 +13,7 @@ package struct NodePulse: Equatable, Sendable {
     package var echo: Instant
     package var held: Interval
     /// Whether the sender's disk has space for guaranteed messages.
-    package var hasRoom: Bool
+    package var hasDiskSpace: Bool
     /// Whether the sender's memory is almost full. False below feature level 3.
     package var isShortOfMemory: Bool
 
@@ -22,14 +22,14 @@ package struct NodePulse: Equatable, Sendable {
         wall: Timestamp,
         echo: Instant = .zero,
         held: Interval = .zero,
-        hasRoom: Bool = true,
+        hasDiskSpace: Bool = true,
         isShortOfMemory: Bool = false
     ) {
         self.sent = sent
         self.wall = wall
         self.echo = echo
         self.held = held
-        self.hasRoom = hasRoom
+        self.hasDiskSpace = hasDiskSpace
         self.isShortOfMemory = isShortOfMemory
     }
 
@@ -38,7 +38,7 @@ package struct NodePulse: Equatable, Sendable {
         writer.writeVarint(wall)
         writer.writeVarint(echo.nanoseconds)
         writer.writeVarint(held.nanoseconds)
-        writer.write(UInt8(hasRoom ? 1 : 0) | (isShortOfMemory ? 2 : 0))
+        writer.write(UInt8(hasDiskSpace ? 1 : 0) | (isShortOfMemory ? 2 : 0))
     }
 }
 
@@ -55,7 +55,7 @@ extension PeerDecoder {
             wall: wall,
             echo: echo,
             held: held,
-            hasRoom: flags & 1 != 0,
+            hasDiskSpace: flags & 1 != 0,
             isShortOfMemory: flags & 2 != 0
         )
     }

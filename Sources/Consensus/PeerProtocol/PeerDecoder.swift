@@ -65,8 +65,8 @@ struct PeerDecoder {
         case .retireRequest: return .retireRequest(try group())
         case .retire:
             let group = try group()
-            let epoch = try reader.readVarint()
-            return .retire(group, epoch: epoch, term: try reader.readVarint())
+            let version = try reader.readVarint()
+            return .retire(group, version: version, term: try reader.readVarint())
         case .controlRequest:
             let token = try reader.readVarint()
             return .controlRequest(token: token, try controlRequest())

@@ -156,9 +156,9 @@ extension PeerMessage {
             writer.write(UInt8(isOn ? 1 : 0))
         case .snapshotRequest(let group): writer.write(group)
         case .retireRequest(let group): writer.write(group)
-        case .retire(let group, let epoch, let term):
+        case .retire(let group, let version, let term):
             writer.write(group)
-            writer.writeVarint(epoch)
+            writer.writeVarint(version)
             writer.writeVarint(term)
         case .controlRequest(let token, let request):
             writer.writeVarint(token)

@@ -66,7 +66,7 @@ package enum PeerMessage: Equatable, Sendable {
     case retireRequest(GroupID)
     /// The replica is no longer needed. The sender is the group's leader in `term`, and knows this version of the
     /// placement table.
-    case retire(GroupID, epoch: UInt64, term: Term)
+    case retire(GroupID, version: UInt64, term: Term)
 
     /// For the leader of the control group, which answers with `controlReply`.
     case controlRequest(token: UInt64, ControlRequest)

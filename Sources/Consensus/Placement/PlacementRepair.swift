@@ -47,7 +47,7 @@ extension PlacementTable {
         repair.chooseOwners(previous)
         let replicas = repair.result()
         if let previous, previous.replicas == replicas { return previous }
-        return PlacementTable(epoch: (previous?.epoch ?? 0) + 1, replicas: replicas)
+        return PlacementTable(version: (previous?.version ?? 0) + 1, replicas: replicas)
     }
 }
 

@@ -10,12 +10,12 @@ package struct PlacementTable: Equatable, Sendable {
     package static let maxPartitions = 2 * 16384
 
     /// Starts at 1 and increases with every change.
-    package let epoch: UInt64
+    package let version: UInt64
     /// By partition: 1...7 different nodes.
     package let replicas: [[NodeID]]
 
-    package init(epoch: UInt64, replicas: [[NodeID]]) {
-        self.epoch = epoch
+    package init(version: UInt64, replicas: [[NodeID]]) {
+        self.version = version
         self.replicas = replicas
     }
 
@@ -113,7 +113,7 @@ extension ByteWriter {
     /// Format: version, nodes in ascending order, then each partition's replicas as indices into the nodes.
     package mutating func write(_ table: PlacementTable) {
         let nodes = table.nodes
-        writeVarint(table.epoch)
+        writeVarint(table.version)
         writeVarint(UInt64(nodes.count))
         for id in nodes { write(id.rawValue) }
         writeVarint(UInt64(table.replicas.count))
@@ -128,7 +128,7 @@ extension ByteReader {
     /// Throws for tables that `write` cannot have written: unsorted or unused nodes, repeated replicas, or no
     /// partitions.
     package mutating func readPlacementTable() throws(DecodeError) -> PlacementTable {
-        let epoch = try readVarint()
+        let version = try readVarint()
         let nodeCount = try readCount(limit: PlacementTable.maxNodes, "placement nodes")
         var nodes: [NodeID] = []
         for _ in 0..<nodeCount {
@@ -153,6 +153,6 @@ extension ByteReader {
             replicas.append(list)
         }
         guard used.allSatisfy({ $0 }) else { throw .malformed("placement nodes") }
-        return PlacementTable(epoch: epoch, replicas: replicas)
+        return PlacementTable(version: version, replicas: replicas)
     }
 }

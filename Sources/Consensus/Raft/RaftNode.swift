@@ -370,7 +370,7 @@ package struct RaftNode: Sendable {
     package mutating func propose(_ data: [UInt8]) -> ProposeOutcome { propose(data, kind: .command) }
 
     /// Appends a barrier entry. State machines skip it, but all replicas reach it at one index and may read `data`.
-    package mutating func proposeMark(_ data: [UInt8]) -> ProposeOutcome { propose(data, kind: .noop) }
+    package mutating func proposeBarrier(_ data: [UInt8]) -> ProposeOutcome { propose(data, kind: .noop) }
 
     /// Proposes a membership change. See `ProposeOutcome.busy` for when it is refused.
     package mutating func proposeMembership(_ change: MembershipChange) -> ProposeOutcome {

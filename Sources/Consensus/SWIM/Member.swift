@@ -34,7 +34,7 @@ package struct GossipAddress: Hashable, Comparable, Sendable, CustomStringConver
     package var description: String { host.utf8.contains(UInt8(ascii: ":")) ? "[\(host)]:\(port)" : "\(host):\(port)" }
 }
 
-/// The data that members gossip about themselves. `connections`, `load` and `placementEpoch` are hints: they are sent
+/// The data that members gossip about themselves. `connections`, `load` and `placementVersion` are hints: they are sent
 /// with a member's own pings and acks, and their changes are not gossiped. In a cluster of n nodes, they arrive every n
 /// / 4 s on average. Changes of all other fields are gossiped immediately.
 package struct MemberMetadata: Equatable, Sendable {
@@ -62,7 +62,7 @@ package struct MemberMetadata: Equatable, Sendable {
     /// The load of the node in percent.
     package var load: UInt8 { didSet { load = min(load, 100) } }
     /// The version of the newest placement table that the node knows.
-    package var placementEpoch: UInt64
+    package var placementVersion: UInt64
     /// The node hands over its leaderships and clients, and accepts no new ones.
     package var isDraining: Bool
     /// The node does not belong to a cluster yet, and wants to join this one.
@@ -92,7 +92,7 @@ package struct MemberMetadata: Equatable, Sendable {
         featureLevel: UInt16 = 0,
         connections: UInt32 = 0,
         load: UInt8 = 0,
-        placementEpoch: UInt64 = 0,
+        placementVersion: UInt64 = 0,
         isDraining: Bool = false,
         isJoining: Bool = false
     ) throws(DecodeError) {
@@ -123,17 +123,17 @@ package struct MemberMetadata: Equatable, Sendable {
         self.featureLevel = featureLevel
         self.connections = connections
         self.load = load
-        self.placementEpoch = placementEpoch
+        self.placementVersion = placementVersion
         self.isDraining = isDraining
         self.isJoining = isJoining
     }
 
     var hints: MemberHints {
-        get { MemberHints(connections: connections, load: load, placementEpoch: placementEpoch) }
+        get { MemberHints(connections: connections, load: load, placementVersion: placementVersion) }
         set {
             connections = newValue.connections
             load = newValue.load
-            placementEpoch = newValue.placementEpoch
+            placementVersion = newValue.placementVersion
         }
     }
 
@@ -149,7 +149,7 @@ package struct MemberMetadata: Equatable, Sendable {
 struct MemberHints: Equatable, Sendable {
     var connections: UInt32
     var load: UInt8
-    var placementEpoch: UInt64
+    var placementVersion: UInt64
 }
 
 /// The state of a member as another node sees it.

@@ -63,14 +63,14 @@ extension MemberHints {
     func write(to writer: inout ByteWriter) {
         writer.writeVarint(UInt64(connections))
         writer.write(load)
-        writer.writeVarint(placementEpoch)
+        writer.writeVarint(placementVersion)
     }
 
     static func read(from reader: inout ByteReader) throws(DecodeError) -> MemberHints {
         let connections = UInt32(truncatingIfNeeded: try reader.readCount(limit: Int(UInt32.max), "connections"))
         let load = try reader.readByte()
         guard load <= 100 else { throw .malformed("member load") }
-        return MemberHints(connections: connections, load: load, placementEpoch: try reader.readVarint())
+        return MemberHints(connections: connections, load: load, placementVersion: try reader.readVarint())
     }
 }
 
@@ -126,7 +126,7 @@ extension MemberMetadata {
             featureLevel: featureLevel,
             connections: hints.connections,
             load: hints.load,
-            placementEpoch: hints.placementEpoch,
+            placementVersion: hints.placementVersion,
             isDraining: flags & 1 != 0,
             isJoining: flags & 2 != 0
         )

@@ -30,7 +30,7 @@ package struct MemoryHeadroom: Equatable, Sendable {
 
     /// `root` is the directory that contains `proc` and `sys`. `addressSpace` is the soft limit of `ulimit -v` in
     /// bytes.
-    package static func look(root: String = "", addressSpace: UInt64? = limit()) -> MemoryHeadroom {
+    package static func measure(root: String = "", addressSpace: UInt64? = limit()) -> MemoryHeadroom {
         let status = fields(of: root + "/proc/self/status")
         var free = (fields(of: root + "/proc/meminfo")["MemAvailable"] ?? .max >> 10) << 10
         if let addressSpace, let size = status["VmSize"] {

@@ -205,7 +205,7 @@ package final class Broker {
                 continue
             }
             // Clients that subscribe to one pattern after the other would otherwise wait for a tick each time.
-            hub.tellPatterns()
+            hub.flushPatterns()
             if router.routeHubRequests() || context.agenda.flushRelays() { continue }
             guard context.agenda.pumpReplicas(with: driver) else { break }
         }

@@ -9,7 +9,7 @@ import Rooms
 /// The state that the parts of a broker share: the time, the settings, what is known about the cluster, and the lists
 /// of pending work.
 ///
-/// The parts communicate by messages: `send` addresses a node (including this one), `tell` a hub of this node, and
+/// The parts communicate by messages: `send` addresses a node (including this one), `notify` a hub of this node, and
 /// `post` a shard of this node.
 final class ShardContext {
     let settings: BrokerSettings
@@ -107,7 +107,7 @@ final class ShardContext {
         }
     }
 
-    func tell(_ message: HubMessage, to hub: Int) { post(.hub(message), to: hub) }
+    func notify(_ message: HubMessage, to hub: Int) { post(.hub(message), to: hub) }
 
     /// Answers a request of the RESP server.
     func answer(_ token: RequestToken, _ result: Result<KeyOutcome, RequestError>, to hub: Int) {
@@ -116,7 +116,7 @@ final class ShardContext {
 
     /// Sends a message to the RESP server. This shard's own hub is called directly.
     func answer(_ message: HubMessage, to hub: Int) {
-        if hub == settings.shard { self.hub.receive(message) } else { tell(message, to: hub) }
+        if hub == settings.shard { self.hub.receive(message) } else { notify(message, to: hub) }
     }
 
     func broadcast(_ message: PeerMessage) {
@@ -187,10 +187,10 @@ final class ShardContext {
     func hasSettledIn(_ peer: Peer) -> Bool { now - peer.upSince >= settings.settleIn }
 
     /// True if the disks of all reachable nodes with a replica of the partition are full.
-    func lacksRoom(_ partition: PartitionID) -> Bool {
-        guard disk == .full || peers.contains(where: { !$0.hasRoom }) else { return false }
+    func lacksDiskSpace(_ partition: PartitionID) -> Bool {
+        guard disk == .full || peers.contains(where: { !$0.hasDiskSpace }) else { return false }
         let copies = control.placement?.replicas[Int(partition.rawValue)].filter(isReachable) ?? []
-        return !copies.isEmpty && !copies.contains(where: hasRoom)
+        return !copies.isEmpty && !copies.contains(where: hasDiskSpace)
     }
 
     /// True if the memory of any node with a replica of the partition is almost full.
@@ -201,11 +201,11 @@ final class ShardContext {
         } ?? isShortOfMemory
     }
 
-    private func hasRoom(_ node: NodeID) -> Bool {
+    private func hasDiskSpace(_ node: NodeID) -> Bool {
         guard node != settings.node else { return disk != .full }
         // Before feature level 2, a node with a full disk only reports that it takes no leadership.
         return peers.contains {
-            $0.id == node && $0.hasRoom && ($0.mayLead || control.featureLevel >= FeatureLevel.pulses)
+            $0.id == node && $0.hasDiskSpace && ($0.mayLead || control.featureLevel >= FeatureLevel.pulses)
         }
     }
 }

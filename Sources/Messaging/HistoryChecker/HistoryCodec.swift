@@ -38,7 +38,7 @@ package struct HistoryWriter {
         output.writeVarint(UInt64(record.room))
         output.writeVarint(UInt64(record.epoch))
         output.writeVarint(record.producer)
-        output.writeVarint(UInt64(record.producerEpoch))
+        output.writeVarint(UInt64(record.producerGeneration))
         output.writeVarint(record.sequence)
         output.writeVarint(record.message)
         output.writeVarint(record.offset)
@@ -125,7 +125,7 @@ package enum HistoryReader {
             room: try read32(&reader),
             epoch: try read32(&reader),
             producer: try reader.readVarint(),
-            producerEpoch: try read32(&reader),
+            producerGeneration: try read32(&reader),
             sequence: try reader.readVarint(),
             message: try reader.readVarint(),
             offset: try reader.readVarint(),

@@ -46,7 +46,7 @@ package struct HistoryRecord: Equatable, Sendable {
     package var epoch: UInt32
     /// The idempotent producer or the named consumer. 0 if there is none.
     package var producer: UInt64
-    package var producerEpoch: UInt32
+    package var producerGeneration: UInt32
     /// The producer's sequence number. With 0, no order is guaranteed.
     package var sequence: UInt64
     /// The number of the message. All attempts to publish it have the same number.
@@ -63,7 +63,7 @@ package struct HistoryRecord: Equatable, Sendable {
         room: UInt32 = 0,
         epoch: UInt32 = 0,
         producer: UInt64 = 0,
-        producerEpoch: UInt32 = 0,
+        producerGeneration: UInt32 = 0,
         sequence: UInt64 = 0,
         message: UInt64 = 0,
         offset: UInt64 = 0,
@@ -77,7 +77,7 @@ package struct HistoryRecord: Equatable, Sendable {
         self.room = room
         self.epoch = epoch
         self.producer = producer
-        self.producerEpoch = producerEpoch
+        self.producerGeneration = producerGeneration
         self.sequence = sequence
         self.message = message
         self.offset = offset

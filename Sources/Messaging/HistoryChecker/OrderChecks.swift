@@ -10,7 +10,7 @@ extension RoomCheck {
             let record = history.records[index]
             guard record.kind == .publish, record.producer != 0, record.sequence != 0 else { continue }
             guard record.outcome != .fail else { continue }
-            sends.append((record.producer, record.producerEpoch, record.sequence, record.message, index))
+            sends.append((record.producer, record.producerGeneration, record.sequence, record.message, index))
         }
         sends.sort {
             ($0.producer, $0.epoch, $0.sequence, $0.record) < ($1.producer, $1.epoch, $1.sequence, $1.record)

@@ -37,7 +37,7 @@ package enum RequestError: Error, Equatable, Sendable {
     /// The partition has no owner with a majority. Nothing was done.
     case noQuorum
     /// The disks of all reachable nodes with a replica are full. Nothing was done.
-    case noRoom
+    case diskFull
     /// The memory of a node with a replica of the keys is almost full. Nothing was done.
     case noMemory
     /// In Redis mode, the server has refused the message with this error. Nothing was done.

@@ -395,7 +395,7 @@ package final class Hub {
     }
 
     /// Requests a page of the room's scheduled messages. Answered by `.channels`.
-    package func scheduled(_ token: RequestToken, room: RoomName, after position: SchedulePlace, limit: Int) {
+    package func scheduled(_ token: RequestToken, room: RoomName, after position: SchedulePosition, limit: Int) {
         guard acceptsOperations else { return context.emit(.channels(token, .failure(.operationsUnsupported))) }
         channels(token, query: .scheduled(room.compacted(), after: position, limit: min(limit, SchedulePage.limitMax)))
     }
@@ -453,7 +453,7 @@ package final class Hub {
     package func unsubscribePattern(_ pattern: Glob) { patterns.unsubscribe(from: pattern) }
 
     /// Sends the changed patterns to every owner. This happens at most once per turn, however many changes there were.
-    package func tellPatterns() { patterns.flush() }
+    package func flushPatterns() { patterns.flush() }
 
     /// Answered by `.channels`.
     package func channels(_ token: RequestToken, query: ChannelQuery) { channelQueries.start(query, for: token) }
@@ -464,7 +464,7 @@ package final class Hub {
     package func follow(_ route: RoomRoute) { router.switchRoute(to: route) }
 
     /// Returns what has to go to Redis or to the takeover, or nil if there is nothing.
-    package func takeDetourWork() -> DetourWork? { router.takeWork() }
+    package func collectTakeoverWork() -> TakeoverWork? { router.takeWork() }
 
     /// Like `receive`, for a message from Redis during a takeover.
     package func receiveFromRedis(_ message: HubMessage) {

@@ -16,7 +16,7 @@ final class RequestRouter {
     private let registry: SessionRegistry
     /// Nil unless the rooms are still in Redis, or may be.
     private var takeover: TakeoverRoute?
-    private var work = DetourWork()
+    private var work = TakeoverWork()
 
     init(context: HubContext, registry: SessionRegistry) {
         self.context = context
@@ -106,9 +106,9 @@ final class RequestRouter {
         work.outcomes.append((number, result))
     }
 
-    func takeWork() -> DetourWork? {
+    func takeWork() -> TakeoverWork? {
         guard !work.isEmpty else { return nil }
-        defer { work = DetourWork() }
+        defer { work = TakeoverWork() }
         return work
     }
 

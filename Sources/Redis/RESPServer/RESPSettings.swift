@@ -150,7 +150,7 @@ package struct RESPActions: Sendable {
     /// LASTSAVE and INFO.
     package var persistence: @Sendable () -> RESPPersistence
     /// INFO and MEMORY STATS.
-    package var process: @Sendable () -> ProcessFigures
+    package var process: @Sendable () -> ProcessStatistics
     /// SHA-256, in hexadecimal digits. Passwords are kept in this form.
     package var digest: @Sendable ([UInt8]) -> [UInt8]
 
@@ -186,7 +186,7 @@ package struct RESPActions: Sendable {
 
     package init(
         save: @escaping Save,
-        process: @escaping @Sendable () -> ProcessFigures,
+        process: @escaping @Sendable () -> ProcessStatistics,
         persistence: @escaping @Sendable () -> RESPPersistence,
         digest: @escaping @Sendable ([UInt8]) -> [UInt8],
         changeUsers: ChangeUsers? = nil,

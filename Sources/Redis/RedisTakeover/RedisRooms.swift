@@ -154,7 +154,7 @@ final class RedisRooms {
             waiting = []
             for (copy, position) in asked {
                 var copy = copy
-                if copy.goOn(after: position) { copies.append(copy) } else { waiting.append(copy) }
+                if copy.proceed(after: position) { copies.append(copy) } else { waiting.append(copy) }
             }
         }
         return copies
@@ -194,7 +194,7 @@ final class RedisRooms {
                 case .success(.appended(let position)): positions.append(position)
                 case .failure(.refused(.limitReached)):
                     throw TakeoverRefusal("there are more rooms than limits.rooms_per_partition allows: raise it")
-                case .failure(.noRoom): throw TakeoverRefusal("the disks of the cluster are full")
+                case .failure(.diskFull): throw TakeoverRefusal("the disks of the cluster are full")
                 default: throw TakeoverRefusal("a partition has no owner or is too busy: see vencejo status, try again")
                 }
             }

@@ -109,7 +109,7 @@ actor NodeDrain {
         var directives: [Drain.Directive] = []
         core.cancel(into: &directives)
         announce(false)
-        let task = next { [directives] drain, _ in await drain.carryOut(directives) }
+        let task = next { [directives] drain, _ in await drain.execute(directives) }
         await task.value
         note("\(name) serves again")
         return .done(#"{"state":"serving"}"#)
@@ -141,7 +141,7 @@ actor NodeDrain {
     private func run(_ own: Int, _ directives: [Drain.Directive]) async {
         var directives = directives
         while true {
-            await carryOut(directives)
+            await execute(directives)
             let load = await load()
             guard own == number, let began = core.began else { return }
             directives = []
@@ -164,7 +164,7 @@ actor NodeDrain {
         )
     }
 
-    private func carryOut(_ directives: [Drain.Directive]) async {
+    private func execute(_ directives: [Drain.Directive]) async {
         for directive in directives {
             switch directive {
             case .retire:

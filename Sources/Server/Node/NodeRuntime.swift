@@ -76,7 +76,7 @@ struct NodeRuntime: Sendable {
     /// Carries out what a broker has decided. Called on a shard's loop.
     ///
     /// - Parameter controlVersion: the version of the control state that the broker has applied.
-    func carryOut(_ decision: BrokerDecision, controlVersion: UInt64) {
+    func execute(_ decision: BrokerDecision, controlVersion: UInt64) {
         switch decision {
         case .members(let nodes, let former, let level):
             members.adopt(MemberList(nodes: nodes, former: former, featureLevel: level), version: controlVersion)

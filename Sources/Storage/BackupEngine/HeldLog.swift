@@ -35,7 +35,7 @@ package final class HeldLog: Sendable {
     }
 
     package func drop(_ group: GroupID, below: LogIndex) {
-        hold.withLock { if let drop = $0.request(group, below: below, at: WallClock.now()) { carryOut([drop]) } }
+        hold.withLock { if let drop = $0.request(group, below: below, at: WallClock.now()) { execute([drop]) } }
     }
 
     /// Call this before the group's log is replaced or discarded.
@@ -63,13 +63,13 @@ package final class HeldLog: Sendable {
         nextReview.withLock { $0 = now + .seconds(1) }
         let free = Int(min(freeBytes(), 1 << 60))
         let released = hold.withLock { hold in
-            carryOut(hold.review(at: WallClock.now()))
+            execute(hold.review(at: WallClock.now()))
             let sizes = Dictionary(
                 uniqueKeysWithValues: hold.held.map { ($0.group, writer.bytes(of: $0.group, in: $0.entries)) }
             )
             let space = sizes.values.reduce(free - reserve, +)
             let drops = hold.shrink(to: max(0, min(budget, space)), sizes: sizes)
-            carryOut(drops)
+            execute(drops)
             return drops
         }
         guard !released.isEmpty else { return }
@@ -82,7 +82,7 @@ package final class HeldLog: Sendable {
         )
     }
 
-    private func carryOut(_ drops: [LogHold.Drop]) {
+    private func execute(_ drops: [LogHold.Drop]) {
         for drop in drops { writer.dropLog(group: drop.group, below: drop.below) { _ in } }
     }
 }

@@ -48,7 +48,7 @@ package final class NodeBackup: Sendable {
         let left = (try? PosixDisk().list(folder)) ?? []
         guard !left.isEmpty else { return }
         let folder = folder
-        node.writer.runBehindOthers(
+        node.writer.runAtLowPriority(
             { for name in left { try? PosixDisk().removeAll(in: "\(folder)/\(name)") } },
             completion: { _ in }
         )
@@ -276,7 +276,7 @@ package final class NodeBackup: Sendable {
 
     private func remove(_ id: UInt64) {
         let path = "\(folder)/\(id)"
-        node.writer.runBehindOthers({ try? PosixDisk().removeAll(in: path) }, completion: { _ in })
+        node.writer.runAtLowPriority({ try? PosixDisk().removeAll(in: path) }, completion: { _ in })
     }
 
     private func read(_ id: UInt64, _ parameters: [String: String]) async -> Result<[UInt8], BackupRefusal> {
@@ -291,7 +291,7 @@ package final class NodeBackup: Sendable {
         guard isOpen else { return refuse(404, "this backup has ended, or nobody has read it for two minutes") }
         let path = "\(folder)/\(id)/groups/\(group).\(incarnation)/\(file)"
         let part: Result<[UInt8], DiskError> = await withCheckedContinuation { continuation in
-            node.writer.runBehindOthers(
+            node.writer.runAtLowPriority(
                 {
                     do throws(DiskError) {
                         return .success(try PosixDisk().part(of: path, from: offset, count: BackupLimits.chunk))

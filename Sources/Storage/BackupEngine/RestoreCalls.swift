@@ -94,7 +94,7 @@ package struct RestoreCalls: Sendable {
         case .operationsUnsupported:
             refuse(503, "the cluster is below feature level 3, or its rooms are still in Redis")
         case .noQuorum: refuse(503, "a partition has no majority: see vencejo status")
-        case .noRoom: refuse(503, "the disks are full")
+        case .diskFull: refuse(503, "the disks are full")
         default: refuse(503, "the cluster is too busy (\(error))")
         }
     }

@@ -13,7 +13,7 @@ protocol LogBackend: AnyObject, Sendable {
     var statistics: LogStatistics { get }
     var progress: (written: UInt64, durable: UInt64) { get }
 
-    func hasRoom(bytes: Int, items: Int) -> Bool
+    func hasSpace(bytes: Int, items: Int) -> Bool
     func stage(_ items: [LogItem]) throws(StorageError)
     func append(_ entry: Entry, of group: GroupID, hardState: HardState?) throws(StorageError)
     @discardableResult func writeStaged() throws(StorageError) -> UInt64

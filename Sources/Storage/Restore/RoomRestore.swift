@@ -197,14 +197,14 @@ struct RoomRestore: Sendable {
 
     private mutating func missingScheduled() async throws -> [ScheduledMessage] {
         var saved: [ScheduledMessage] = []
-        var next: SchedulePlace? = SchedulePlace()
+        var next: SchedulePosition? = SchedulePosition()
         while let position = next {
             let page = state.scheduled(in: room, after: position, limit: SchedulePage.limitMax)
             saved += page.messages
             next = page.next
         }
         var present: Set<[UInt8]> = []
-        next = saved.isEmpty ? nil : SchedulePlace()
+        next = saved.isEmpty ? nil : SchedulePosition()
         while let position = next {
             let page = try await job.target.call(.scheduled(room, after: position))
             present.formUnion(page.scheduledIDs)

@@ -15,7 +15,7 @@ package struct Identity: Equatable, Sendable {
     package private(set) var rooms: [RoomName] = []
     /// The client's per-room data and permissions.
     package private(set) var details: [RoomName: RoomDetails] = [:]
-    private var rights: [RoomPermission] = []
+    private var permissions: [RoomPermission] = []
     /// When the client needs a new token, in milliseconds since 1970. Nil: never.
     package private(set) var end: Timestamp?
     /// Metadata that other clients see next to the user's name: JSON, or empty.
@@ -36,7 +36,7 @@ package struct Identity: Equatable, Sendable {
         roles = claims.roles
         rooms = claims.rooms
         details = claims.details
-        rights = claims.rights
+        permissions = claims.permissions
         end = claims.end
         issued = claims.issued
         info = claims.info
@@ -50,7 +50,7 @@ package struct Identity: Equatable, Sendable {
     /// subscription token grants that permission.
     package var asPublisher: Identity {
         var widened = self
-        widened.rights = [RoomPermission(pattern: Glob(Array("*".utf8)), actions: [.publish])]
+        widened.permissions = [RoomPermission(pattern: Glob(Array("*".utf8)), actions: [.publish])]
         return widened
     }
 
@@ -69,7 +69,7 @@ package struct Identity: Equatable, Sendable {
     /// Whether the token itself names the room.
     func hasPermission(to action: Action, in room: RoomName) -> Bool {
         if action == .read, rooms.contains(room) { return true }
-        return rights.contains { $0.actions.contains(action) && $0.pattern.matches(room.bytes) }
+        return permissions.contains { $0.actions.contains(action) && $0.pattern.matches(room.bytes) }
     }
 }
 

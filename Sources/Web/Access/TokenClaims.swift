@@ -9,7 +9,7 @@ package struct TokenClaims: Equatable, Sendable {
     package var rooms: [RoomName] = []
     /// Per-room data and permissions, for the rooms that have any.
     package var details: [RoomName: RoomDetails] = [:]
-    package var rights: [RoomPermission] = []
+    package var permissions: [RoomPermission] = []
     /// The only room that the token is for. Nil if it is for a connection.
     package var subscription: RoomName?
     /// The connection that a subscription token is bound to. Empty if it is valid on any.

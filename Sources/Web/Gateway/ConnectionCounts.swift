@@ -13,7 +13,7 @@ package final class ConnectionCounts: ConnectionQuota {
         case role(String)
     }
 
-    private final class Place: ConnectionPlace {
+    private final class Permit: ConnectionPermit {
         let places: ConnectionCounts
         let owners: [Owner]
 
@@ -26,7 +26,7 @@ package final class ConnectionCounts: ConnectionQuota {
     }
 
     /// The permit of a client that no limit applies to.
-    private final class Uncounted: ConnectionPlace {}
+    private final class Uncounted: ConnectionPermit {}
     private static let uncounted = Uncounted()
 
     private let perAddress: Int
@@ -47,21 +47,21 @@ package final class ConnectionCounts: ConnectionQuota {
         self.proxies = proxies
     }
 
-    package func place(at peer: String, forwarded: [String]) -> (any ConnectionPlace)? {
+    package func permit(at peer: String, forwarded: [String]) -> (any ConnectionPermit)? {
         guard perAddress > 0,
             let client = ClientAddress.find(peer, forwarded, proxies: proxies).flatMap({ IPAddress($0) })
         else { return ConnectionCounts.uncounted }
         return enter([(client.isVersion4 ? .address(client) : .network(client.high), perAddress)])
     }
 
-    package func place(
+    package func permit(
         of identity: Identity,
-        insteadOf former: (any ConnectionPlace)?
-    ) -> (any ConnectionPlace)? {
+        insteadOf former: (any ConnectionPermit)?
+    ) -> (any ConnectionPermit)? {
         var wanted = roles.connections(of: identity).map { (Owner.role($0.role), $0.limit) }
         let perUser = roles.connectionsPerUser(identity, else: perUser)
         if perUser > 0, !identity.user.isEmpty { wanted.append((.user(identity.user), perUser)) }
-        return wanted.isEmpty ? ConnectionCounts.uncounted : enter(wanted, leaving: (former as? Place)?.owners ?? [])
+        return wanted.isEmpty ? ConnectionCounts.uncounted : enter(wanted, leaving: (former as? Permit)?.owners ?? [])
     }
 
     /// The WebSockets of each role that has limits.
@@ -74,7 +74,7 @@ package final class ConnectionCounts: ConnectionQuota {
     private func enter(
         _ wanted: [(owner: Owner, limit: Int)],
         leaving left: [Owner] = []
-    ) -> (any ConnectionPlace)? {
+    ) -> (any ConnectionPermit)? {
         let isFree = taken.withLock { taken in
             let isFree = wanted.allSatisfy { owner, limit in
                 limit == 0 || taken[owner, default: 0] - (left.contains(owner) ? 1 : 0) < limit
@@ -83,7 +83,7 @@ package final class ConnectionCounts: ConnectionQuota {
             for (owner, _) in wanted { taken[owner, default: 0] += 1 }
             return true
         }
-        return isFree ? Place(self, wanted.map(\.owner)) : nil
+        return isFree ? Permit(self, wanted.map(\.owner)) : nil
     }
 
     private func leave(_ owners: [Owner]) {

@@ -3,7 +3,7 @@ import Primitives
 import Sessions
 
 /// Rate-limits a log line that many clients could trigger.
-package struct SeldomLine: Sendable {
+package struct LogThrottle: Sendable {
     private static let pause = Interval.seconds(60)
 
     private var next = Instant.zero
@@ -17,7 +17,7 @@ package struct SeldomLine: Sendable {
             unwritten += 1
             return nil
         }
-        defer { (next, unwritten) = (now + SeldomLine.pause, 0) }
+        defer { (next, unwritten) = (now + LogThrottle.pause, 0) }
         return unwritten
     }
 }
@@ -25,7 +25,7 @@ package struct SeldomLine: Sendable {
 /// Logs why clients are refused: at most one line a minute per reason, however many attempts there are.
 package final class RefusalLog: ClientRefusalLog {
     /// One for each reason, and one for clients that are accepted.
-    private let rows = RankedLock(.registry, [SeldomLine](repeating: SeldomLine(), count: allReasons + 1))
+    private let rows = RankedLock(.registry, [LogThrottle](repeating: LogThrottle(), count: allReasons + 1))
     private static let allReasons = ClientRefusal.allCases.count
     private let write: @Sendable (_ refusal: ClientRefusal?, _ text: String, _ unwritten: Int) -> Void
 

@@ -38,9 +38,9 @@ package final class ClientConnection: ByteStreamHandler {
     /// When the timer wheel checks this connection next.
     var armed = Instant.distantFuture
     /// The permits of the node's quota that the client holds while it has a WebSocket.
-    private var permits: (address: (any ConnectionPlace)?, identity: (any ConnectionPlace)?) = (nil, nil)
+    private var permits: (address: (any ConnectionPermit)?, identity: (any ConnectionPermit)?) = (nil, nil)
     /// The same for cluster-wide quotas, by namespace index. The key nil holds the permit for the user and roles.
-    private var clusterPermits: [Int32?: any ConnectionPlace] = [:]
+    private var clusterPermits: [Int32?: any ConnectionPermit] = [:]
     /// The close code for the metrics. Nil if the connection was never a WebSocket.
     private var closeCode: UInt16?
 
@@ -66,27 +66,27 @@ package final class ClientConnection: ByteStreamHandler {
     /// Acquires a permit for the client's address. Returns false if the limit is reached.
     func acquirePermit(forwarded: [String]) -> Bool {
         guard let quota = edge.configuration.quota else { return true }
-        permits.address = quota.place(at: stream.peerAddress, forwarded: forwarded)
+        permits.address = quota.permit(at: stream.peerAddress, forwarded: forwarded)
         return permits.address != nil
     }
 
     /// Acquires a permit for the user and roles. If a limit is reached, returns false and keeps the previous permit.
     func acquirePermit(of identity: Identity) -> Bool {
         let (quota, clusterQuota) = (edge.configuration.quota, edge.configuration.clusterQuota)
-        let place = quota?.place(of: identity, insteadOf: permits.identity)
-        guard quota == nil || place != nil else { return false }
+        let permit = quota?.permit(of: identity, insteadOf: permits.identity)
+        guard quota == nil || permit != nil else { return false }
         if let clusterQuota {
-            guard let shared = clusterQuota.place(of: identity, insteadOf: clusterPermits[nil]) else { return false }
+            guard let shared = clusterQuota.permit(of: identity, insteadOf: clusterPermits[nil]) else { return false }
             clusterPermits[nil] = shared
         }
-        permits.identity = place
+        permits.identity = permit
         return true
     }
 
     /// Acquires a permit for a namespace, unless the connection has one. Returns false if the limit is reached.
     func acquirePermit(inNamespace row: Int32) -> Bool {
         guard let quota = edge.configuration.clusterQuota, clusterPermits[row] == nil else { return true }
-        clusterPermits[row] = quota.place(inNamespace: edge.namespaces.prefix(row))
+        clusterPermits[row] = quota.permit(inNamespace: edge.namespaces.prefix(row))
         return clusterPermits[row] != nil
     }
 

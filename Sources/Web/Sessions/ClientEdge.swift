@@ -180,10 +180,10 @@ package final class ClientEdge {
         SessionCallHandler(context: context, sessions: sessions, dispatcher: dispatcher)
     }
 
-    package func carryOut(_ call: SessionCall) -> EdgeAnswer {
+    package func execute(_ call: SessionCall) -> EdgeAnswer {
         readClocks()
         defer { finishInput() }
-        return calls.carryOut(call)
+        return calls.execute(call)
     }
 
     package func stillJoining(_ ids: [SessionID], _ room: RoomName) -> [SessionID] { calls.stillJoining(ids, room) }

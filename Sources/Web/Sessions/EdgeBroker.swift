@@ -27,7 +27,7 @@ package protocol EdgeBroker: AnyObject {
     /// Answered by `.published`.
     func perform(_ token: RequestToken, _ operation: RoomOperation)
     /// Answered by `.channels`.
-    func scheduled(_ token: RequestToken, room: RoomName, after place: SchedulePlace, limit: Int)
+    func scheduled(_ token: RequestToken, room: RoomName, after place: SchedulePosition, limit: Int)
     /// Sets or removes a key of a room's table. Answered by `.published`.
     func change(_ token: RequestToken, _ command: PublishCommand)
     /// Answered by `.channels`.

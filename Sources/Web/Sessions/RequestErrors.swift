@@ -12,7 +12,7 @@ extension RequestError {
                 message: "no quorum: the room's partition has no owner; nothing was done",
                 isTemporary: true
             )
-        case .noRoom:
+        case .diskFull:
             ClientError(
                 code: 100,
                 message: "disk full: no replica of the room has disk space left; nothing was done",

@@ -168,7 +168,8 @@ extension TokenClaims {
                 )
                 continue
             }
-            guard let channels = row.strings("channels"), rights.count + channels.count <= TokenClaims.countMax else {
+            guard let channels = row.strings("channels"), permissions.count + channels.count <= TokenClaims.countMax
+            else {
                 ignored.append("permissions from caps.channels, which is not a list, or has too many rooms")
                 continue
             }
@@ -181,7 +182,7 @@ extension TokenClaims {
             let special = Array((match.isEmpty ? #"\*?[]"# : #"\?[]"#).utf8)
             for name in channels where !name.isEmpty {
                 let pattern = name.flatMap { special.contains($0) ? [UInt8(ascii: "\\"), $0] : [$0] }
-                rights.append(RoomPermission(pattern: Glob(pattern), actions: actions))
+                permissions.append(RoomPermission(pattern: Glob(pattern), actions: actions))
             }
         }
     }

@@ -61,9 +61,9 @@ final class TestNode: Sendable {
                 switch event {
                 case .up(_, let name): seen.ups.append(name)
                 case .down(_, let name, let reason): seen.downs.append("\(name): \(reason)")
-                case .refused(_, let reason, let isStranger):
+                case .refused(_, let reason, let isUnauthenticated):
                     seen.refusals.append(reason)
-                    if isStranger { seen.strangersRefusals += 1 }
+                    if isUnauthenticated { seen.strangersRefusals += 1 }
                 case .message(let from, .snapshotProgress(_, let index, _)):
                     seen.numbers[from, default: []].append(index)
                     seen.chunksBefore.append(seen.chunks + seen.bodies.count)

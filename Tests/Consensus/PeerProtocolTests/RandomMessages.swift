@@ -178,7 +178,7 @@ struct RandomMessages {
         func id(_ random: inout Xoshiro256) -> NodeID { NodeID(random.next()) }
         switch index {
         case 26: return .retireRequest(group())
-        case 27: return .retire(group(), epoch: number(), term: number())
+        case 27: return .retire(group(), version: number(), term: number())
         case 28: return .controlRequest(token: number(), .plan)
         case 29: return .controlRequest(token: number(), .rebalance)
         case 30: return .controlRequest(token: number(), .move(partition(), id(&random)))
@@ -210,7 +210,7 @@ struct RandomMessages {
                     wall: number(),
                     echo: Instant(nanoseconds: number()),
                     held: Interval(nanoseconds: number()),
-                    hasRoom: flip(),
+                    hasDiskSpace: flip(),
                     isShortOfMemory: flip()
                 )
             )
@@ -287,7 +287,7 @@ struct RandomMessages {
         case 24:
             let query: ChannelQuery = [
                 .names(nil), .names(Glob(bytes(20))), .counts(list(9) { $0.room() }), .patterns,
-                .scheduled(room(), after: SchedulePlace(due: number(), serial: number()), limit: 7),
+                .scheduled(room(), after: SchedulePosition(due: number(), serial: number()), limit: 7),
             ][Int(random.below(5))]
             return .channelQuery(partition(), token: number(), query)
         default:
@@ -303,7 +303,7 @@ struct RandomMessages {
         let messages = list(5) {
             ScheduledMessage(id: $0.bytes(20), due: $0.number(), idempotencyKey: $0.bytes(20), body: $0.bytes(50))
         }
-        let next = random.below(2) == 0 ? nil : SchedulePlace(due: number(), serial: number())
+        let next = random.below(2) == 0 ? nil : SchedulePosition(due: number(), serial: number())
         return SchedulePage(total: number(), messages: messages, next: next)
     }
 
@@ -403,7 +403,7 @@ struct RandomMessages {
         let at = Position(epoch: random.next(), offset: number())
         return [
             .appended(at), .duplicate(at), .duplicateUnknownOffset, .sequenceGap(expected: number()),
-            .fenced(currentEpoch: number()), .unknownProducer, .limitReached, .scheduled(number()), .scheduleFull,
+            .fenced(currentGeneration: number()), .unknownProducer, .limitReached, .scheduled(number()), .scheduleFull,
             .tooManyRoomsOfUser,
             .removed(number()),
         ][Int(random.below(10))]

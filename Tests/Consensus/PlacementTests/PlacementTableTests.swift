@@ -43,7 +43,7 @@ private func checkInvariants(_ table: PlacementTable, _ nodes: [PlacementNode], 
     func fresh(partitions: Int, count: Int) throws {
         let nodes = nodes(count)
         let table = try repair(nodes, partitions: partitions)
-        #expect(table.epoch == 1)
+        #expect(table.version == 1)
         checkInvariants(table, nodes, partitions: partitions, factor: 3)
         let balance = table.balance(over: nodes.map(\.id))
         let copies = partitions * 3
@@ -65,7 +65,7 @@ private func checkInvariants(_ table: PlacementTable, _ nodes: [PlacementNode], 
             let more = (nodes + [PlacementNode(id: NodeID(5), zone: "zone9")]).shuffled(using: &random)
             #expect(try repair(reference, more) == grown)
         }
-        #expect(grown.epoch == 2)
+        #expect(grown.version == 2)
     }
 
     @Test(
@@ -199,7 +199,7 @@ private func checkInvariants(_ table: PlacementTable, _ nodes: [PlacementNode], 
                 let previous = table
                 table = try repair(previous, alive, factor: factor)
                 checkInvariants(table, alive, partitions: 64, factor: factor)
-                #expect(table.epoch == previous.epoch + (table == previous ? 0 : 1))
+                #expect(table.version == previous.version + (table == previous ? 0 : 1))
                 if Set(alive.map(\.zone)).count == 1 || factor == 1 {
                     let balance = table.balance(over: alive.map(\.id))
                     #expect((balance.replicas.max() ?? 0) - (balance.replicas.min() ?? 0) <= 1)

@@ -116,7 +116,7 @@ struct RaftLogTests {
 
     @Test("a long log is evicted in batches, and can be read from the first remaining entry")
     func evictInParts() {
-        let part = LogIndex(RaftLog.evictedTogether)
+        let part = LogIndex(RaftLog.evictionBatch)
         var log = RaftLog(RestoredReplica())
         for index in 1...(part * 2 + 10) { log.append(Entry(term: 1, index: index, data: [])) }
         var written: [Entry] = []

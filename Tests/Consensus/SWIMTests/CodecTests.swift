@@ -30,7 +30,7 @@ struct CodecTests {
             featureLevel: UInt16(truncatingIfNeeded: random.next()),
             connections: UInt32(truncatingIfNeeded: random.next()),
             load: UInt8(random.below(101)),
-            placementEpoch: random.next(),
+            placementVersion: random.next(),
             isDraining: random.chance(1, in: 2)
         )
         return AliveClaim(
@@ -50,7 +50,7 @@ struct CodecTests {
                 MemberHints(
                     connections: UInt32(truncatingIfNeeded: random.next()),
                     load: UInt8(random.below(101)),
-                    placementEpoch: random.next()
+                    placementVersion: random.next()
                 ),
                 digest: random.next()
             )
@@ -111,7 +111,7 @@ struct CodecTests {
                 version: String(repeating: "v", count: version),
                 connections: .max,
                 load: load,
-                placementEpoch: .max
+                placementVersion: .max
             )
         }
         let longest = try make(name: 64, host: 255, zone: 64, version: 32, weight: 100, load: 100)

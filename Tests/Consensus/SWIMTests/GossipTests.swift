@@ -70,9 +70,9 @@ struct GossipTests {
         var changed = conversation.node.me.metadata
         changed.connections = 70_000
         changed.load = 200
-        changed.placementEpoch = 12
+        changed.placementVersion = 12
         conversation.node.update(changed, now: conversation.now)
-        let hints = MemberHints(connections: 70_000, load: 100, placementEpoch: 12)
+        let hints = MemberHints(connections: 70_000, load: 100, placementVersion: 12)
         conversation.pass(.seconds(10), answering: true)
         conversation.hear([.ping(sequence: 1, target: NodeID(1))], from: 3)
         let datagrams = conversation.sent.filter { $0.transport == .datagram }

@@ -192,11 +192,11 @@ struct ClusterSimulationTests {
             expect(network.run(within: .seconds(3)) { knows { $0.isDraining } } != nil)
             change { metadata in
                 metadata.connections = UInt32(metadata.node.rawValue) * 1_000
-                metadata.placementEpoch = 7
+                metadata.placementVersion = 7
             }
             expect(
                 network.run(within: .milliseconds(2 * 8 * 500 + 100)) {
-                    knows { $0.connections == UInt32($0.node.rawValue) * 1_000 && $0.placementEpoch == 7 }
+                    knows { $0.connections == UInt32($0.node.rawValue) * 1_000 && $0.placementVersion == 7 }
                 } != nil
             )
         }

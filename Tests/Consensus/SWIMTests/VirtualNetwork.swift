@@ -150,7 +150,7 @@ final class VirtualNetwork {
     func enter(_ place: Int, _ body: (inout SWIMNode) -> Void) {
         guard processes[place].node != nil else { return }
         body(&processes[place].node!)
-        carryOut(place)
+        execute(place)
     }
 
     var running: [Int] { processes.indices.filter { processes[$0].node != nil } }
@@ -255,7 +255,7 @@ final class VirtualNetwork {
 
     // MARK: - Directives
 
-    private func carryOut(_ place: Int) {
+    private func execute(_ place: Int) {
         guard let directives = processes[place].node?.directives else { return }
         processes[place].node?.directives = []
         for directive in directives {

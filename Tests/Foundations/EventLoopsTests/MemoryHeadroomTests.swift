@@ -81,7 +81,7 @@ import Testing
         try write("proc/self", "status", "Name:\tvencejo\nVmSize:\t 2000000 kB\nVmRSS:\t  300000 kB")
         try write("proc/self", "cgroup", group)
         for (name, text) in files { try write("sys/fs/cgroup" + folder, name, text) }
-        let headroom = MemoryHeadroom.look(root: root, addressSpace: addressSpace)
+        let headroom = MemoryHeadroom.measure(root: root, addressSpace: addressSpace)
         #expect(headroom == MemoryHeadroom(free: expected, resident: 307_200_000))
     }
 }

@@ -66,7 +66,7 @@ extension Partition {
     }
 
     fileprivate var due: Timestamp? {
-        state.scheduled(in: RoomName("a"), after: SchedulePlace(), limit: 1).messages.first?.due
+        state.scheduled(in: RoomName("a"), after: SchedulePosition(), limit: 1).messages.first?.due
     }
 
     fileprivate func at(_ offset: UInt64) -> Position { Position(epoch: head("a").epoch, offset: offset) }
@@ -163,7 +163,7 @@ extension Partition {
         #expect(try partition.publish(stamp: (1, 0), by: carl) == .limitReached)
         for key in ["x", "y", "z"] { try partition.publish(key: key, by: ann) }
         #expect(try partition.publish(key: "k", by: backend) == .duplicate(partition.at(2)))
-        #expect(try partition.publish(stamp: (0, 0), by: backend) == .fenced(currentEpoch: 1))
+        #expect(try partition.publish(stamp: (0, 0), by: backend) == .fenced(currentGeneration: 1))
     }
 
     @Test("keys and producers from before feature level 4 still deduplicate and fence")
@@ -172,7 +172,7 @@ extension Partition {
         try partition.publish(key: "k", stamp: (5, 0), by: .unknown)
         try partition.restart()
         #expect(try partition.publish(key: "k", by: backend) == .duplicate(partition.at(1)))
-        #expect(try partition.publish(stamp: (4, 0), by: backend) == .fenced(currentEpoch: 5))
+        #expect(try partition.publish(stamp: (4, 0), by: backend) == .fenced(currentGeneration: 5))
         try partition.publish(stamp: (.max, 0), by: ann)
         #expect(try partition.publish(stamp: (5, 1), by: backend) == .appended(partition.at(3)))
         try partition.restart()

@@ -59,7 +59,7 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         #expect(try partition.publish("r", ["x"], producer: stamp("p", 1, 21)) == [.sequenceGap(expected: 20)])
         #expect(try partition.publish("r", ["x"], producer: stamp("p", 2, 5)) == [.sequenceGap(expected: 0)])
         #expect(offset(try partition.publish("r", ["new"], producer: stamp("p", 2, 0)).first) == 21)
-        #expect(try partition.publish("r", ["x"], producer: stamp("p", 1, 20)) == [.fenced(currentEpoch: 2)])
+        #expect(try partition.publish("r", ["x"], producer: stamp("p", 1, 20)) == [.fenced(currentGeneration: 2)])
         #expect(try partition.publish("r", ["x"], producer: stamp("q", 1, 3)) == [.unknownProducer])
         #expect(partition.state.head(of: RoomName("r")).next == 22, "nothing but the new one was appended")
     }

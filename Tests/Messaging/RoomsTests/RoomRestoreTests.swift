@@ -54,7 +54,7 @@ import Testing
 
     @Test("calls and answers survive a round trip")
     func roundTrip() throws {
-        let (room, place) = (RoomName([0xff]), SchedulePlace(due: 5, serial: 6))
+        let (room, place) = (RoomName([0xff]), SchedulePosition(due: 5, serial: 6))
         for call in [RestoreCall.history(room, after: 3, limit: .max), .scheduled(room, after: place)] {
             #expect(try RestoreCall(decoding: call.encoded()) == call)
         }

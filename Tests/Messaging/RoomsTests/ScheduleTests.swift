@@ -153,7 +153,7 @@ extension Partition {
         for (number, delay) in delays.enumerated() { try partition.schedule("\(number)", after: delay) }
         try partition.schedule("elsewhere", in: "b", after: 1)
         var listed: [String] = []
-        var place: SchedulePlace? = SchedulePlace()
+        var place: SchedulePosition? = SchedulePosition()
         while let after = place {
             let page = partition.state.scheduled(in: room, after: after, limit: limit)
             #expect(page.total == 100 && page.messages.count == min(limit, 100 - listed.count) && listed.count < 100)

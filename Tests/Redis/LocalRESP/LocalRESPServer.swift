@@ -31,7 +31,7 @@ package final class LocalRESPServer: Sendable {
     package static func actions(started: Timestamp = 0) -> RESPActions {
         RESPActions(
             save: { _, done in done(.done) },
-            process: { ProcessFigures.read() },
+            process: { ProcessStatistics.read() },
             persistence: { RESPPersistence(lastSave: started) },
             digest: Digest.hexadecimal
         )

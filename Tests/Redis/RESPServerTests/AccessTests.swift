@@ -173,7 +173,7 @@ struct AccessTests {
     func manyUsers() {
         let actions = RESPActions(
             save: { _, done in done(.done) },
-            process: { ProcessFigures() },
+            process: { ProcessStatistics() },
             persistence: { RESPPersistence(lastSave: 0) },
             digest: { $0 }
         )

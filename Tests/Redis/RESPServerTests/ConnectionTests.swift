@@ -395,7 +395,7 @@ struct ConnectionTests {
                     }
                     if let outcome { done(outcome) }
                 },
-                process: { ProcessFigures() },
+                process: { ProcessStatistics() },
                 persistence: { self.state.withLock { $0.report } },
                 digest: { $0 }
             )

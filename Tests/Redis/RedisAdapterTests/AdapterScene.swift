@@ -94,7 +94,7 @@ final class AdapterScene: Sendable {
     func join(_ rooms: String...) async throws {
         for room in rooms {
             let before = registrations(of: room)
-            try await tell(register(room))
+            try await notify(register(room))
             #expect(try await eventually { self.registrations(of: room) > before }, "\(events)")
         }
     }
@@ -103,7 +103,7 @@ final class AdapterScene: Sendable {
         hubMessages.count { if case .registered(RoomName(room), _, live: true, _) = $0 { true } else { false } }
     }
 
-    func tell(_ requests: RoomRequest...) async throws {
+    func notify(_ requests: RoomRequest...) async throws {
         try await shards[0].loop.submit { self.adapter.receive(requests) }.get()
     }
 

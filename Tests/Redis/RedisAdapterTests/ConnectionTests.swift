@@ -77,7 +77,7 @@ import Testing
             $0.backplane.readers = 1
             $0.retryAttempts = 0
         } _: { scene in
-            try await scene.tell(register("best:a"))
+            try await scene.notify(register("best:a"))
             let isReset = try await eventually(within: 10) {
                 server.ends.contains { if case .failed = $0 { true } else { false } }
             }

@@ -60,7 +60,7 @@ struct FailoverTests {
     @Test("a lossy failover starts a new epoch on all nodes, and no position is reused")
     func lostTail() async throws {
         try await run { servers, nodes in
-            try await nodes[0].tell(publish("r", 1), publish("r", 2))
+            try await nodes[0].notify(publish("r", 1), publish("r", 2))
             for node in nodes { #expect(try await eventually { node.payloads == ["1", "2"] }) }
             let isThere = try await eventually {
                 try servers[1].command(["XLEN", "chat_system:stream:r"]).contains(":2")
@@ -68,19 +68,19 @@ struct FailoverTests {
             #expect(isThere)
             // The new master never receives the following messages.
             try servers[1].command(["REPLICAOF", "NO", "ONE"])
-            try await nodes[1].tell(publish("r", 3), publish("r", 4))
+            try await nodes[1].notify(publish("r", 3), publish("r", 4))
             for node in nodes { #expect(try await eventually { node.payloads == ["1", "2", "3", "4"] }) }
             servers[0].kill()
             try await awaitServer(servers[1], nodes)
             // One publishes immediately, the other one later.
-            try await nodes[0].tell(publish("r", 5), publish("r", 6), publish("r", 7))
+            try await nodes[0].notify(publish("r", 5), publish("r", 6), publish("r", 7))
             #expect(try await eventually { nodes[0].outcomes.last == "7 at 5" }, "\(nodes[0].outcomes)")
             for node in nodes {
                 #expect(try await eventually { node.isReset })
-                try await node.tell(.unregister(hub: 1, partition, RoomName("r"), count: 1))
+                try await node.notify(.unregister(hub: 1, partition, RoomName("r"), count: 1))
                 try await node.join("r")
             }
-            try await nodes[1].tell(publish("r", 8))
+            try await nodes[1].notify(publish("r", 8))
             #expect(try await eventually { nodes[1].outcomes.last == "8 at 6" }, "\(nodes[1].outcomes)")
             var known: [[UInt64]: String] = [:]
             for node in nodes {
@@ -102,7 +102,7 @@ struct FailoverTests {
             try servers[1].command(["REPLICAOF", "NO", "ONE"])
             try servers[0].command(["REPLICAOF", "127.0.0.1", String(servers[1].port)])
             try await awaitServer(servers[1], nodes)
-            try await nodes[0].tell(announce("best:a", "1"))
+            try await nodes[0].notify(announce("best:a", "1"))
             for node in nodes { #expect(try await eventually { node.payloads == ["1"] }) }
         }
     }
@@ -133,7 +133,7 @@ struct FailoverTests {
     @Test("a planned failover (FAILOVER) loses nothing, and keeps the epoch")
     func planned() async throws {
         try await run { servers, nodes in
-            try await nodes[0].tell(publish("r", 1))
+            try await nodes[0].notify(publish("r", 1))
             for node in nodes { #expect(try await eventually { node.payloads == ["1"] }) }
             // Not before the master counts the replica as online.
             let isBegun = try await eventually {
@@ -141,7 +141,7 @@ struct FailoverTests {
             }
             #expect(isBegun)
             try await awaitServer(servers[1], nodes)
-            try await nodes[1].tell(publish("r", 2))
+            try await nodes[1].notify(publish("r", 2))
             for node in nodes {
                 #expect(try await eventually { node.payloads == ["1", "2"] }, "\(node.payloads) \(node.events)")
                 #expect(!node.isReset && Set(positions(node).map(\.at.epoch)).count == 1)

@@ -58,7 +58,7 @@ private final class Named: Sendable {
             try await scene.awaitUp()
             #expect(try await scene.status.server == "127.0.0.1:\(first.port)")
             #expect(try await eventually { sentinel.count("SUBSCRIBE") >= 1 })
-            try await scene.tell(register("best:a"))
+            try await scene.notify(register("best:a"))
             // A manual failover: the old master still responds.
             try second.command(["REPLICAOF", "NO", "ONE"])
             master.set(second.port)
@@ -69,7 +69,7 @@ private final class Named: Sendable {
                 return status.isUp && status.server == "127.0.0.1:\(second.port)" && status.switches == 1
             }
             #expect(isMoved)
-            try await scene.tell(announce("best:a", "1"))
+            try await scene.notify(announce("best:a", "1"))
             #expect(try await eventually { scene.payloads == ["1"] })
             #expect(try !first.command(["CLIENT", "LIST"]).contains("vencejo"), "nothing stays at the old one")
         }

@@ -26,7 +26,7 @@ import Testing
                 $0.poolMinimum = 1
             } _: { scene in
                 try await scene.awaitUp()
-                try await scene.tell(register("r"), register("s"))
+                try await scene.notify(register("r"), register("s"))
                 // The pool grows and shrinks with the load. The number of dedicated connections is fixed.
                 #expect(try await eventually { try await scene.status.connections["pool"] ?? 0 >= 1 })
                 var kinds = try await scene.status.connections
@@ -67,7 +67,7 @@ import Testing
                 $0.password = "open-sesame"
             } _: { scene in
                 try await scene.awaitUp()
-                try await scene.tell(register("r"), publish("r", 1))
+                try await scene.notify(register("r"), publish("r", 1))
                 #expect(try await eventually { scene.outcomes == ["1 at 1"] && scene.payloads == ["1"] })
             }
             try await AdapterScene.run(port: server.port) {
@@ -92,7 +92,7 @@ import Testing
                 $0.password = "hunter2"
             } _: { scene in
                 try await scene.awaitUp()
-                try await scene.tell(register("r"), publish("r", 1))
+                try await scene.notify(register("r"), publish("r", 1))
                 #expect(try await eventually { scene.outcomes == ["1 at 1"] && scene.payloads == ["1"] })
             }
         }
@@ -106,7 +106,7 @@ import Testing
                 $0.backplane.usesPattern = false
             } _: { scene in
                 try await scene.awaitUp()
-                try await scene.tell(register("best:a"), register("ws_broadcast"), register("r"), publish("r", 7))
+                try await scene.notify(register("best:a"), register("ws_broadcast"), register("r"), publish("r", 7))
                 #expect(try await eventually { scene.outcomes.count == 1 })
                 let channels = try server.command(["PUBSUB", "CHANNELS"])
                 #expect(channels.contains("other:best:a") && !channels.contains("chat_system"))
@@ -130,16 +130,16 @@ import Testing
                 $0.retryAttempts = 1
             } _: { scene in
                 try await scene.awaitUp()
-                try await scene.tell(register("best:a"), register("r"), publish("r", 1))
+                try await scene.notify(register("best:a"), register("r"), publish("r", 1))
                 #expect(try await eventually { scene.outcomes == ["1 at 1"] })
                 server.kill()
                 #expect(try await eventually { try await scene.status.isFallback })
-                try await scene.tell(announce("best:a", "2"), publish("r", 3))
+                try await scene.notify(announce("best:a", "2"), publish("r", 3))
                 #expect(try await eventually { scene.payloads == ["1", "2"] && scene.outcomes.last == "3 noQuorum" })
                 try server.start()
                 try await scene.awaitUp()
                 #expect(try await !scene.status.isFallback)
-                try await scene.tell(announce("best:a", "4"))
+                try await scene.notify(announce("best:a", "4"))
                 #expect(try await eventually { scene.payloads.last == "4" })
                 switch kind {
                 case .redis:
@@ -147,7 +147,7 @@ import Testing
                     #expect(try await eventually { scene.isReset })
                 case .vencejo:
                     // A Vencejo node is durable, so the room continues where it left off.
-                    try await scene.tell(publish("r", 5))
+                    try await scene.notify(publish("r", 5))
                     #expect(try await eventually { scene.outcomes.last == "5 at 2" && scene.payloads.last == "5" })
                     #expect(!scene.isReset)
                 }
@@ -167,11 +167,11 @@ import Testing
             try await AdapterScene.run(port: server.port) { _ in
             } _: { scene in
                 try await scene.awaitUp()
-                try await scene.tell(register("r"), publish("r", 1))
+                try await scene.notify(register("r"), publish("r", 1))
                 #expect(try await eventually { scene.payloads == ["1"] })
                 try server.command(["XADD", "chat_system:stream:r", "*", "data", "9"])
                 #expect(try await eventually { scene.isReset })
-                try await scene.tell(
+                try await scene.notify(
                     .unregister(hub: 1, partition, RoomName("r"), count: 1),
                     register("r"),
                     publish("r", 2)
@@ -196,16 +196,16 @@ import Testing
                 $0.backplane.readBlock = .seconds(120)
             } _: { scene in
                 try await scene.awaitUp()
-                try await scene.tell(register("r"), publish("r", 1, key: "id"))
+                try await scene.notify(register("r"), publish("r", 1, key: "id"))
                 #expect(try await eventually { scene.outcomes == ["1 at 1"] && scene.payloads == ["1"] })
-                try await scene.tell(register("s"), publish("s", 2))
+                try await scene.notify(register("s"), publish("s", 2))
                 #expect(try await eventually { scene.outcomes.last == "2 at 1" && scene.payloads == ["1", "2"] })
 
-                try await scene.tell(publish("r", 3, key: "id"))
+                try await scene.notify(publish("r", 3, key: "id"))
                 #expect(try await eventually { scene.outcomes.last?.hasPrefix("3 duplicate") == true })
                 // As if the node that reserved the key had died before storing the message's position.
                 try server.command(["SET", "chat_system:message:1:r:id", "-"])
-                try await scene.tell(publish("r", 4, key: "id"), publish("r", 5))
+                try await scene.notify(publish("r", 4, key: "id"), publish("r", 5))
                 #expect(try await eventually { scene.outcomes.last == "5 at 2" }, "\(scene.outcomes)")
                 #expect(scene.outcomes.dropLast().last?.hasPrefix("4 duplicate") == true, "\(scene.outcomes)")
                 #expect(try await eventually { scene.payloads == ["1", "2", "5"] })
@@ -218,7 +218,7 @@ import Testing
                 )
                 let place = Position(epoch: epoch, offset: 1)
                 let update = CursorUpdate(room: RoomName("r"), consumer: Array("worker".utf8), position: place)
-                try await scene.tell(.acknowledge(partition, update))
+                try await scene.notify(.acknowledge(partition, update))
                 var token: UInt64 = 0
                 var reply: FetchReply?
                 // Cursors are written once a second.
@@ -234,7 +234,7 @@ import Testing
                         limit: 10,
                         consumer: Array("worker".utf8)
                     )
-                    try await scene.tell(.fetch(hub: 1, fetch))
+                    try await scene.notify(.fetch(hub: 1, fetch))
                     reply = try await scene.fetched(token)
                     return reply?.cursor == 1
                 }
@@ -257,7 +257,7 @@ import Testing
                 $0.backplane.waitTimeout = .seconds(4)
             } _: { scene in
                 try await scene.awaitUp()
-                try await scene.tell(register("r"), publish("r", 1))
+                try await scene.notify(register("r"), publish("r", 1))
                 #expect(try await eventually { scene.outcomes == ["1 at 1"] }, "\(scene.outcomes)")
                 nodes[nodes.count - 1].kill()
                 if kind == .redis {
@@ -266,7 +266,7 @@ import Testing
                     }
                     #expect(isGone)
                 }
-                try await scene.tell(publish("r", 2))
+                try await scene.notify(publish("r", 2))
                 #expect(try await eventually { scene.outcomes.last == "2 timeout" }, "\(scene.outcomes)")
                 #expect(try await eventually { scene.payloads == ["1", "2"] }, "it is stored anyway")
             }
@@ -290,7 +290,7 @@ import Testing
                     let master = try #require(nodes.first { named == "127.0.0.1:\($0.port)" }, "\(named)")
                     let others = nodes.filter { $0 !== master }
                     if kind == .redis { #expect(master === nodes[0]) }
-                    try await scene.tell(register("r"), register("best:a"), publish("r", 1))
+                    try await scene.notify(register("r"), register("best:a"), publish("r", 1))
                     #expect(try await eventually { scene.outcomes == ["1 at 1"] && scene.payloads == ["1"] })
                     // What is acknowledged has reached the replica before the crash.
                     let isThere = try await eventually {
@@ -311,9 +311,9 @@ import Testing
                     if kind == .redis {
                         // The crash may have lost messages, so the epoch is new. The offsets continue.
                         #expect(try await eventually { scene.isReset })
-                        try await scene.tell(.unregister(hub: 1, partition, RoomName("r"), count: 1), register("r"))
+                        try await scene.notify(.unregister(hub: 1, partition, RoomName("r"), count: 1), register("r"))
                     }
-                    try await scene.tell(announce("best:a", "2"), publish("r", 3))
+                    try await scene.notify(announce("best:a", "2"), publish("r", 3))
                     #expect(try await eventually { scene.outcomes.last == "3 at 2" }, "\(scene.outcomes)")
                     #expect(try await eventually { Set(scene.payloads) == ["1", "2", "3"] }, "\(scene.payloads)")
                     #expect(scene.isReset == (kind == .redis))

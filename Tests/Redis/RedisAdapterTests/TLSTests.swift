@@ -61,9 +61,9 @@ struct TLSTests {
                 $0.password = "hunter2"
             } _: { scene in
                 try await scene.awaitUp()
-                try await scene.tell(register("r"), publish("r", 1), register("best:b"))
+                try await scene.notify(register("r"), publish("r", 1), register("best:b"))
                 #expect(try await eventually { scene.outcomes == ["1 at 1"] && scene.payloads == ["1"] })
-                for number in 0..<500 { try await scene.tell(announce("best:b", "[\(number)]")) }
+                for number in 0..<500 { try await scene.notify(announce("best:b", "[\(number)]")) }
                 let wanted = ["1"] + (0..<500).map { "[\($0)]" }
                 #expect(try await eventually { scene.payloads.count >= wanted.count })
                 #expect(scene.payloads == wanted)

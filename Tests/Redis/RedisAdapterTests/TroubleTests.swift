@@ -53,7 +53,7 @@ struct TroubleTests {
             try await AdapterScene.run(port: server.port) { _ in
             } _: { node in
                 try await node.awaitUp()
-                try await node.tell(register("best:a"), announce("best:a", "1"), publish("r", 2))
+                try await node.notify(register("best:a"), announce("best:a", "1"), publish("r", 2))
                 #expect(try await eventually { node.payloads == ["1"] })
                 let isTold = try await eventually {
                     node.events.contains {
@@ -92,12 +92,12 @@ struct TroubleTests {
                 $0.socketTimeout = .seconds(20)
             } _: { node in
                 try await node.awaitUp()
-                try await node.tell(register("best:a"), register("r"), publish("r", 1))
+                try await node.notify(register("best:a"), register("r"), publish("r", 1))
                 #expect(try await eventually { node.outcomes == ["1 at 1"] && node.payloads == ["1"] })
                 let script = Thread { _ = try? server.command(["EVAL", "while true do end", "0"]) }
                 script.start()
                 #expect(try await eventually { try server.command(["PING"]).contains("BUSY") })
-                try await node.tell(announce("best:a", "2"), announce("best:a", "3"), publish("r", 4))
+                try await node.notify(announce("best:a", "2"), announce("best:a", "3"), publish("r", 4))
                 try await Task.sleep(for: .seconds(1))
                 #expect(node.payloads == ["1"])
                 try server.command(["SCRIPT", "KILL"])
@@ -123,7 +123,7 @@ struct TroubleTests {
                 $0.password = "pw"
             } _: { node in
                 try await node.awaitUp()
-                try await node.tell(register("best:a"), register("r"))
+                try await node.notify(register("best:a"), register("r"))
                 // A message that overtook the subscription would be lost, because Pub/Sub keeps none.
                 let isSubscribed = try await eventually {
                     hasPattern
@@ -131,7 +131,7 @@ struct TroubleTests {
                         : try server.command(["PUBSUB", "CHANNELS"]).contains("best:a")
                 }
                 #expect(isSubscribed)
-                try await node.tell(announce("best:a", "1"), publish("r", 2, key: "k"))
+                try await node.notify(announce("best:a", "1"), publish("r", 2, key: "k"))
                 #expect(try await eventually { Set(node.payloads) == ["1", "2"] }, "\(node.payloads) \(node.events)")
                 let patterns = try server.command(["PUBSUB", "NUMPAT"])
                 #expect(patterns == (hasPattern ? ":1" : ":0"))

@@ -155,7 +155,7 @@ import Testing
                 position: Position(epoch: old, offset: offset - 1)
             )
             update.details.failures = FailedAttempts(2, at: offset)
-            node.tell(.acknowledge(PartitionID(0), update, isUrgent: true))
+            node.notify(.acknowledge(PartitionID(0), update, isUrgent: true))
             #expect(node.history(from: 1, consumer: "c")?.failures.count(at: offset) == count)
         }
     }
@@ -168,7 +168,7 @@ import Testing
         for number in 1...7 { node.publish("\(number)") }
         func acknowledge(_ consumer: String, _ offset: UInt64) {
             let place = Position(epoch: node.acknowledged.last?.epoch ?? 0, offset: offset)
-            node.tell(
+            node.notify(
                 .acknowledge(
                     PartitionID(0),
                     CursorUpdate(room: node.room, consumer: Array(consumer.utf8), position: place)

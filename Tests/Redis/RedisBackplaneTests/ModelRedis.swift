@@ -152,9 +152,9 @@ final class ModelNode {
         settle()
     }
 
-    func subscribe() { tell(.register(hub: 1, PartitionID(0), room, count: 1)) }
+    func subscribe() { notify(.register(hub: 1, PartitionID(0), room, count: 1)) }
 
-    func tell(_ request: RoomRequest) {
+    func notify(_ request: RoomRequest) {
         core.receive(request)
         settle()
     }
@@ -165,13 +165,13 @@ final class ModelNode {
         let body = MessageBody(payload: Array(payload.utf8)[...]).encoded()[...]
         let command = PublishCommand(room: room, idempotencyKey: [], body: body).encoded()[...]
         let token = RequestToken(session: SessionID(slot: 1, generation: 1), command: commands)
-        tell(.publish(hub: 1, token, PartitionID(0), command: command, deadline: .distantFuture, isCounted: false))
+        notify(.publish(hub: 1, token, PartitionID(0), command: command, deadline: .distantFuture, isCounted: false))
     }
 
     /// Fetches the room's history from an offset.
     func history(from offset: UInt64, consumer: String = "") -> FetchReply? {
         replies = []
-        tell(
+        notify(
             .fetch(
                 hub: 1,
                 RoomRequest.Fetch(

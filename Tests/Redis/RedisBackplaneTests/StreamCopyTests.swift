@@ -24,7 +24,7 @@ import Testing
     @Test("a copy resumes after what the cluster has, fills small gaps, and drops what precedes a large one")
     func pages() throws {
         var copy = try copy(1, 9002)
-        let goesOn = copy.goOn(after: Position(epoch: 50, offset: 2))
+        let goesOn = copy.proceed(after: Position(epoch: 50, offset: 2))
         #expect(goesOn && !copy.hasGaps)
         let parts = copy.take(.array([entry(3, time: 2000), entry(5), entry(9001)]), at: 1500)
         #expect(parts.map(\.first) == [3, 9001, 9001] && parts.map(\.publications.count) == [3, 0, 1])
@@ -43,7 +43,7 @@ import Testing
         failedOver.lineage.mark(&copied)
         #expect(copied[0].origin(in: 51) == 50, "the messages keep their ids")
         var shorter = try copy(1, 5)
-        let goesOn = shorter.goOn(after: Position(epoch: 50, offset: 6))
+        let goesOn = shorter.proceed(after: Position(epoch: 50, offset: 6))
         #expect(!goesOn && shorter.beginning.epoch == 51)
     }
 }

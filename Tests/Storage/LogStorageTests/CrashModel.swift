@@ -137,7 +137,7 @@ struct Workload {
         let count = model.versions.count
         // What is written later may be on the disk or not.
         let error = store.perform(sync)
-        while random.chance(2, in: 3), store.hasRoom(bytes: 4096, items: 3) { try append(store, publish) }
+        while random.chance(2, in: 3), store.hasSpace(bytes: 4096, items: 3) { try append(store, publish) }
         try store.endSync(sync, error)
         model.synced(since: count)
         if store.isNearlyFull {

@@ -82,16 +82,16 @@ struct WriterTests {
         func entry(_ index: LogIndex) -> Entry {
             Entry(term: 1, index: index, data: Array(CodecTests.text.prefix(200)))
         }
-        #expect(!writer.writeAtOnce(entry(1), of: group(1), sync: .always), "a sync takes time")
+        #expect(!writer.writeInline(entry(1), of: group(1), sync: .always), "a sync takes time")
         let huge = Entry(term: 1, index: 1, data: Array(repeating: 0, count: LogWriter.maxInlineBytes))
-        #expect(!writer.writeAtOnce(huge, of: group(1), sync: .never))
+        #expect(!writer.writeInline(huge, of: group(1), sync: .never))
         // More than fit in one file, so that some have to be submitted instead.
         let last: LogIndex = 2000
         let submitted = Shared(Lock(0))
         var commit: LogIndex = 0
         for index in 1...last {
             let state = HardState(term: 1, commit: index - 1)
-            if index % 10 != 0, writer.writeAtOnce(entry(index), of: group(1), hardState: state, sync: .everysecond) {
+            if index % 10 != 0, writer.writeInline(entry(index), of: group(1), hardState: state, sync: .everysecond) {
                 commit = state.commit
                 continue
             }
@@ -106,7 +106,7 @@ struct WriterTests {
         #expect(entries == (1...last).map(entry))
         #expect(submitted.value.withLock { $0 } < 400, "most were written inline")
         writer.stop()
-        #expect(!writer.writeAtOnce(entry(last + 1), of: group(1), sync: .never))
+        #expect(!writer.writeInline(entry(last + 1), of: group(1), sync: .never))
         let (again, recovery) = try LogStore.open(disk: PosixDisk(), directory: directory.path, seed: 2)
         #expect(recovery.report.damages.isEmpty && recovery.replica(1)?.lastIndex == last)
         #expect(commit > 0 && recovery.replica(1)?.hardState.commit == commit)

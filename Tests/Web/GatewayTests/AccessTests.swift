@@ -84,7 +84,7 @@ struct AccessTests {
         )
         var (reader, guest) = (TokenClaims(), TokenClaims())
         reader.roles = ["reader"]
-        guest.rights = [RoomPermission(pattern: Glob(Array("news".utf8)), actions: [.read])]
+        guest.permissions = [RoomPermission(pattern: Glob(Array("news".utf8)), actions: [.read])]
         for claims in [reader, guest] {
             #expect(Access.decide(Identity(claims), .read, RoomName("news"), under: rules) == nil)
             #expect(Access.decide(Identity(claims), .publish, RoomName("news"), under: rules) == .publishRole)

@@ -282,9 +282,9 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         directives.append(.published(token, .success(outcome)))
     }
 
-    func scheduled(_ token: RequestToken, room: RoomName, after place: SchedulePlace, limit: Int) {
+    func scheduled(_ token: RequestToken, room: RoomName, after place: SchedulePosition, limit: Int) {
         let messages = operations.compactMap { if case .schedule(room, let message, _) = $0 { message } else { nil } }
-        let next = SchedulePlace(due: place.due + 1, serial: UInt64(limit))
+        let next = SchedulePosition(due: place.due + 1, serial: UInt64(limit))
         let page = SchedulePage(total: UInt64(messages.count), messages: messages, next: next)
         directives.append(.channels(token, .success(.scheduled(page))))
     }

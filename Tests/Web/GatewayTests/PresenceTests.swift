@@ -21,7 +21,9 @@ struct PresenceTests {
         tokens.add("ann-desk", user: "ann", for: "$desk")
         tokens.claims["ann-desk"]?.details[RoomName("$desk")] = RoomDetails(mayPublish: true)
         tokens.add("porter", user: "porter")
-        tokens.claims["porter"]?.rights = [RoomPermission(pattern: Glob(Array("$plan".utf8)), actions: [.presence])]
+        tokens.claims["porter"]?.permissions = [
+            RoomPermission(pattern: Glob(Array("$plan".utf8)), actions: [.presence])
+        ]
         return tokens
     }()
 
@@ -85,7 +87,7 @@ struct PresenceTests {
     }
 
     @Test("querying presence requires permission to read the room, or the capability prs")
-    func rights() async throws {
+    func permissions() async throws {
         let node = try await start()
         let (bob, _) = try connect(node, "bob")
         let (porter, _) = try connect(node, "porter")

@@ -18,17 +18,19 @@ private final class OwnEdge: SessionFinder {
 
     func ask(_ call: SessionCall, _ done: @escaping (Result<SessionReport, ClientError>) -> Void) {
         let done = NIOLoopBound(done, eventLoop: shard.loop.loop)
-        shard.loop.loop.execute { [shard] in done.value(.success(shard.edge.carryOut(call).report)) }
+        shard.loop.loop.execute { [shard] in done.value(.success(shard.edge.execute(call).report)) }
     }
 }
 
 /// Admits every client, but none to the namespace `news:`.
 private struct FullNewsQuota: ClusterQuota {
-    private final class Granted: ConnectionPlace {}
+    private final class Granted: ConnectionPermit {}
 
-    func place(of identity: Identity, insteadOf former: (any ConnectionPlace)?) -> (any ConnectionPlace)? { Granted() }
+    func permit(of identity: Identity, insteadOf former: (any ConnectionPermit)?) -> (any ConnectionPermit)? {
+        Granted()
+    }
 
-    func place(inNamespace prefix: [UInt8]) -> (any ConnectionPlace)? {
+    func permit(inNamespace prefix: [UInt8]) -> (any ConnectionPermit)? {
         prefix.elementsEqual("news:".utf8) ? nil : Granted()
     }
 
@@ -140,7 +142,7 @@ struct SessionCallTests {
     }
 
     @Test("without the API key, connections, histories and the schedule of a read-only room are off limits")
-    func rights() async throws {
+    func permissions() async throws {
         let node = try await start(key: "")
         let calls = [
             ("disconnect", #"{"user":"ann"}"#), ("connections", "{}"), ("history_remove", #"{"channel":"a"}"#),

@@ -51,7 +51,7 @@ struct TenantTests {
     }
 
     /// For each room, `r` if the client may read it, and `w` if it may publish.
-    private func rights(_ node: TestNode, _ token: String, _ rooms: [String]) throws -> [String] {
+    private func permissions(_ node: TestNode, _ token: String, _ rooms: [String]) throws -> [String] {
         let client = try connect(node, token)
         return rooms.map {
             (may(client, "subscribe", $0) ? "r" : "") + (may(client, "publish", $0, #","data":1"#) ? "w" : "")
@@ -62,12 +62,12 @@ struct TenantTests {
     func defaults() async throws {
         let rooms = ["acme:1", "acme:board", "acme:board#gus", "ws_broadcast", "#gus", "all:1", "open:1", "given"]
         let allowing = try await start()
-        #expect(try rights(allowing, "gus", rooms) == ["", "rw", "rw", "rw", "rw", "", "rw", "rw"])
+        #expect(try permissions(allowing, "gus", rooms) == ["", "rw", "rw", "rw", "rw", "", "rw", "rw"])
         await allowing.stop()
         let denying = try await start(denies: true)
-        #expect(try rights(denying, "gus", rooms) == ["", "", "", "", "r", "rw", "rw", ""])
-        #expect(try rights(denying, "ann", rooms) == ["rw", "", "", "", "", "rw", "rw", "r"])
-        #expect(try rights(denying, "guest", rooms) == ["", "", "", "", "", "", "rw", "r"])
+        #expect(try permissions(denying, "gus", rooms) == ["", "", "", "", "r", "rw", "rw", ""])
+        #expect(try permissions(denying, "ann", rooms) == ["rw", "", "", "", "", "rw", "rw", "r"])
+        #expect(try permissions(denying, "guest", rooms) == ["", "", "", "", "", "", "rw", "r"])
         await denying.stop()
     }
 
@@ -75,8 +75,8 @@ struct TenantTests {
     func guests() async throws {
         let node = try await start()
         let rooms = ["members", "open:1", "given", "acme:1"]
-        #expect(try rights(node, "guest", rooms) == ["", "rw", "r", ""])
-        #expect(try rights(node, "service", rooms) == ["", "rw", "", "rw"])
+        #expect(try permissions(node, "guest", rooms) == ["", "rw", "r", ""])
+        #expect(try permissions(node, "service", rooms) == ["", "rw", "", "rw"])
         #expect(Identity(TokenClaims()).limitedRoles == ["anonymous"])
         await node.stop()
     }
@@ -86,7 +86,7 @@ struct TenantTests {
         let node = try await start()
         let users = ["ann#1234", "1234", "Doe,John", "John", "c#"]
         for user in users {
-            #expect(try rights(node, user, users.map { "#" + $0 }) == users.map { $0 == user ? "rw" : "" })
+            #expect(try permissions(node, user, users.map { "#" + $0 }) == users.map { $0 == user ? "rw" : "" })
         }
         await node.stop()
     }

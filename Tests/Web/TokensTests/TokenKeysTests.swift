@@ -313,7 +313,7 @@ import Testing
         ] {
             let claims = try keys.verify(Array(token(text).utf8)[...], at: Self.now)
             #expect(claims.ignored.count == 1 && claims.ignored.first?.contains(reason) == true, "\(text)")
-            #expect(claims.rights.count == (reason == "regex" ? 1 : 0) && claims.roles.isEmpty)
+            #expect(claims.permissions.count == (reason == "regex" ? 1 : 0) && claims.roles.isEmpty)
         }
         let empty = try keys.verify(Array(token(#"{"channel":"","channels":["","a"]}"#).utf8)[...], at: Self.now)
         #expect(empty.subscription == nil && empty.rooms == [RoomName("a")] && empty.ignored.isEmpty)

@@ -241,7 +241,7 @@ package final class Mesh: @unchecked Sendable {
     }
 
     /// Sends this node's watermark to the witnesses of all peers, including those that connect later.
-    package func tell(_ watermark: [UInt8]) {
+    package func notify(_ watermark: [UInt8]) {
         guard watermark != ownWatermark else { return }
         ownWatermark = watermark
         for index in peers.indices { peers[index].link?.send(watermark: watermark) }
@@ -478,6 +478,6 @@ package final class Mesh: @unchecked Sendable {
         logger.warning("handshake refused", metadata: ["address": "\(link.address)", "reason": "\(reason)"])
         // A refusal by a node that was removed by force must not stop this node.
         let isVoid = link.peer.flatMap(dismiss).map { $0 != reason } ?? false
-        onEvent(.refused(address: link.address, reason: reason, isStranger: link.isStranger || isVoid))
+        onEvent(.refused(address: link.address, reason: reason, isUnauthenticated: link.isUnauthenticated || isVoid))
     }
 }

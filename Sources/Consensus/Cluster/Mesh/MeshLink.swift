@@ -38,7 +38,7 @@ final class MeshLink: ByteStreamHandler {
     /// Whether the connection ended with a refusal by either side.
     private(set) var isRefusal = false
     /// Whether the refusal came from a dialler that had not proven that it knows the secret.
-    private(set) var isStranger = false
+    private(set) var isUnauthenticated = false
 
     private let mesh: Mesh
     /// Set if the mesh has certificates. All data then go through this session.
@@ -147,7 +147,7 @@ final class MeshLink: ByteStreamHandler {
         case (_, .refusal(let why)):
             reason = "refused by the peer: \(MeshLink.printable(why))"
             isRefusal = true
-            isStranger = role == .acceptor && state != .awaitingReady
+            isUnauthenticated = role == .acceptor && state != .awaitingReady
             state = .ended
             stream.close()
             mesh.handshakeEnded(self)

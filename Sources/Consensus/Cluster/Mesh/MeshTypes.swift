@@ -64,9 +64,9 @@ package enum MeshEvent: Sendable {
     /// positions.
     case down(NodeID, name: String, reason: String)
     case message(from: NodeID, PeerMessage)
-    /// A handshake ended with a refusal by either side. Only a few of these are reported per second. If `isStranger` is
-    /// true, the reason was written by a client that has not proven that it knows the secret.
-    case refused(address: String, reason: String, isStranger: Bool)
+    /// A handshake ended with a refusal by either side. Only a few of these are reported per second. If
+    /// `isUnauthenticated` is true, the reason was written by a client that has not proven that it knows the secret.
+    case refused(address: String, reason: String, isUnauthenticated: Bool)
 }
 
 /// Limits and timeouts of the mesh.

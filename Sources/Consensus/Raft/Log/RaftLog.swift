@@ -277,13 +277,13 @@ package struct RaftLog: Sendable {
 
     /// Maximum number of entries that are evicted in one step. A write-ahead file can hold several hundred thousand
     /// small ones, and freeing them all together would stall every client for a few tenths of a second.
-    package static let evictedTogether = 1024
+    package static let evictionBatch = 1024
 
     /// Removes durable, committed entries up to `index` from memory: one batch now, and the rest through `evictMore`.
     /// Their terms are kept.
     package mutating func evict(upTo index: LogIndex) {
         evictable = max(evictable, min(index, stable, commit))
-        evictMore(atMost: RaftLog.evictedTogether)
+        evictMore(atMost: RaftLog.evictionBatch)
     }
 
     /// Returns how many entries were removed.

@@ -54,7 +54,7 @@ package struct RestoredCluster: Sendable {
             partitions: partitions,
             keyPartitions: keyPartitions,
             replicationFactor: replicationFactor,
-            placement: PlacementTable(epoch: 1, replicas: replicas)
+            placement: PlacementTable(version: 1, replicas: replicas)
         )
         _ = control.apply(first)
         _ = control.apply(.setFeatureLevel(FeatureLevel.newest))

@@ -76,7 +76,7 @@ final class Timekeeper {
             wall: ownWall,
             echo: asks ? .zero : peer.pulse?.sent ?? .zero,
             held: peer.pulse.map { context.now - $0.at } ?? .zero,
-            hasRoom: context.disk != .full,
+            hasDiskSpace: context.disk != .full,
             isShortOfMemory: context.control.featureLevel >= FeatureLevel.memoryReports && context.isShortOfMemory
         )
         context.outbox.peers.append(Envelope(peer.id, .pulse(pulse)))

@@ -120,7 +120,7 @@ package final class ReplicaComparison {
         if rows[row].needsBarrier || replica.raft.appliedIndex != round.index {
             var barrier = ByteWriter()
             barrier.writeVarint(first)
-            guard case .accepted(_, let index) = replica.raft.proposeMark(barrier.bytes) else { return }
+            guard case .accepted(_, let index) = replica.raft.proposeBarrier(barrier.bytes) else { return }
             round.index = index
             rows[row].round = round
             replica.mark()

@@ -28,7 +28,7 @@ package struct BrokerStatus: Sendable {
         package var isDegraded: Bool
         package var isFaulty: Bool
         /// The disks of all reachable nodes with a replica are full.
-        package var lacksRoom: Bool
+        package var lacksDiskSpace: Bool
         /// The number of up-to-date replicas that are missing. Nil below feature level 3.
         package var missingCopies: Int?
         /// Nil unless this node is the owner.
@@ -60,7 +60,7 @@ package struct BrokerStatus: Sendable {
     package var controlLeader: NodeID?
     /// As for partitions. Only the control group's shard reports it.
     package var missingOfControl: Int?
-    package var placementEpoch: UInt64
+    package var placementVersion: UInt64
     package var featureLevel: UInt16
     /// Replicas that differed from others, as this node has found as their leader.
     package var differences: [ReplicaDifference]

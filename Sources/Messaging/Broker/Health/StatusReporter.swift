@@ -62,7 +62,7 @@ final class StatusReporter {
                     roomBytes: replica?.roomOwner?.state.retainedBytes ?? 0,
                     isDegraded: relay.isDegraded,
                     isFaulty: replica?.isFaulty ?? false,
-                    lacksRoom: context.lacksRoom(partition),
+                    lacksDiskSpace: context.lacksDiskSpace(partition),
                     missingCopies: replicaCount.missing(of: relay),
                     load: replica?.owner.flatMap { $0.isServing ? $0.meter.load(of: partition) : nil }
                 )
@@ -76,7 +76,7 @@ final class StatusReporter {
             peers: peerStatus,
             controlLeader: context.replicas.control?.raft.leader,
             missingOfControl: replicaCount.missingOfControl,
-            placementEpoch: context.control.placement?.epoch ?? 0,
+            placementVersion: context.control.placement?.version ?? 0,
             featureLevel: context.control.featureLevel,
             differences: comparison.differences,
             openDifferences: comparison.open,

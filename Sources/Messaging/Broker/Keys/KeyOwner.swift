@@ -247,7 +247,7 @@ final class KeyOwner: Owner {
             assertionFailure("the outcome of an entry's only batch comes first")
             return .unknown
         }
-        if effects.count > 1 { tell(Array(effects.dropFirst())) }
+        if effects.count > 1 { notify(Array(effects.dropFirst())) }
         return outcome
     }
 
@@ -293,7 +293,7 @@ final class KeyOwner: Owner {
             withKeys(freeGarbage)
             reportChanges(by: entry.data)
         }
-        tell(effects)
+        notify(effects)
         serveReads([])
     }
 
@@ -308,7 +308,7 @@ final class KeyOwner: Owner {
         case .ahead(_, let data):
             withKeys(freeGarbage)
             reportChanges(by: data)
-            tell(command.effects)
+            notify(command.effects)
         case .read(let read, _): reply(command.outcome, to: read)
         }
     }
@@ -316,14 +316,14 @@ final class KeyOwner: Owner {
     // MARK: Answers
 
     override var answersEarly: Bool { ahead != nil }
-    override func sendResults() { tell(effects) }
+    override func sendResults() { notify(effects) }
 
     private func notingFlushes(_ effects: [KeyPartition.Effect]) -> [KeyPartition.Effect] {
         effects.count > 1 && context.control.featureLevel >= FeatureLevel.scriptAudit
             ? ScriptNote.notingFlushes(effects) : effects
     }
 
-    private func tell(_ effects: [KeyPartition.Effect]) {
+    private func notify(_ effects: [KeyPartition.Effect]) {
         isExpiring = false
         send(publisher.publish(notingFlushes(effects)))
     }

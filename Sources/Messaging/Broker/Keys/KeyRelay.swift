@@ -135,7 +135,7 @@ final class KeyRelay: Relay {
     }
 
     override func fail(_ command: CommandStream.Command, _ error: RequestError) {
-        context.tell(.keys(command.token, .failure(error)), to: command.hub)
+        context.notify(.keys(command.token, .failure(error)), to: command.hub)
     }
 
     func receive(_ results: KeyResults) {
@@ -288,7 +288,7 @@ final class KeyRelay: Relay {
     private func end(_ ticket: UInt64, _ reply: [UInt8]?) {
         guard let hub = waits.removeValue(forKey: ticket) else { return }
         served.append(ticket)
-        context.tell(.served(ticket: ticket, reply: reply), to: hub)
+        context.notify(.served(ticket: ticket, reply: reply), to: hub)
     }
 
     /// The connection of the blocked command is closed.

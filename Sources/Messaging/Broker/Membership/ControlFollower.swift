@@ -160,9 +160,9 @@ final class ControlFollower {
         guard let table = context.control.placement, table.replicas.count == context.settings.allPartitions else {
             return
         }
-        if table.epoch > installedVersion {
-            installedVersion = table.epoch
-            context.outbox.events.append(.placementApplied(epoch: table.epoch, partitions: table.replicas.count))
+        if table.version > installedVersion {
+            installedVersion = table.version
+            context.outbox.events.append(.placementApplied(version: table.version, partitions: table.replicas.count))
         }
         context.replicas.follow(table)
     }

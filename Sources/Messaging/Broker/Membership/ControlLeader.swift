@@ -241,7 +241,7 @@ final class ControlLeader {
     }
 
     func place(_ replicas: [[NodeID]], for nodes: [PlacementNode]) -> ControlCommand {
-        .place(PlacementTable(epoch: (control.placement?.epoch ?? 0) + 1, replicas: replicas), for: nodes)
+        .place(PlacementTable(version: (control.placement?.version ?? 0) + 1, replicas: replicas), for: nodes)
     }
 
     /// The nodes that partitions are placed on. Nodes that already have partitions count until they are gone, and new

@@ -91,7 +91,7 @@ package struct ControlState: Equatable, Sendable {
             if featureLevel >= FeatureLevel.formerMembers, !node.isLeaving { giveUp([node]) }
         case .place(let table, let nodes):
             // The command was made from an older table. Its proposer tries again.
-            guard let placement, table.epoch == placement.epoch + 1,
+            guard let placement, table.version == placement.version + 1,
                 table.replicas.count == placement.replicas.count
             else { return false }
             self.placement = table
@@ -127,8 +127,8 @@ package struct ControlState: Equatable, Sendable {
         members = [node]
         // The identity of a cluster comes from its first table.
         let replicas = old.replicas.map { _ in [node.id] }
-        genesis = PlacementTable(epoch: 1, replicas: replicas)
-        placement = PlacementTable(epoch: old.epoch + 1, replicas: replicas)
+        genesis = PlacementTable(version: 1, replicas: replicas)
+        placement = PlacementTable(version: old.version + 1, replicas: replicas)
         plannedFor = ControlState.placementNodes(members)
         records.skipRevisions()
         version += 1

@@ -8,8 +8,8 @@ import Raft
 /// replica that the table no longer names asks its group's leader whether it is still needed.
 final class MembershipChanges {
     private struct Row {
-        /// The placement epoch whose members the group already has.
-        var placedEpoch: UInt64 = 0
+        /// The placement version whose members the group already has.
+        var placedVersion: UInt64 = 0
         /// The end of the log when this leader applied the last membership change, or began to serve.
         var settledIndex: LogIndex = 0
         var nextRetireRequest = Instant.zero
@@ -33,7 +33,7 @@ final class MembershipChanges {
     /// The group has applied a membership change.
     func applied(_ replica: Replica) {
         rows[replica.row].settledIndex = replica.raft.lastIndex
-        rows[replica.row].placedEpoch = 0
+        rows[replica.row].placedVersion = 0
     }
 
     func removed(_ replica: Replica) { rows[replica.row] = Row() }
@@ -48,13 +48,13 @@ final class MembershipChanges {
     /// Takes one step towards the members in the placement table.
     private func follow(_ replica: Replica) {
         guard let partition = replica.group.partition, let table = context.control.placement, replica.isServing,
-            rows[replica.row].placedEpoch != table.epoch, replica.raft.transferringTo == nil
+            rows[replica.row].placedVersion != table.version, replica.raft.transferringTo == nil
         else { return }
         let target = table.replicas(of: partition).sorted()
         let membership = replica.raft.membership
         guard !membership.isJoint else { return }
         if membership.voters == target, membership.learners.isEmpty {
-            rows[replica.row].placedEpoch = table.epoch
+            rows[replica.row].placedVersion = table.version
             return
         }
         _ = change(replica, toVoters: target, learners: [])
@@ -133,6 +133,6 @@ final class MembershipChanges {
             if replica.raft.lastIndex == settled { owner.writeEntry() }
             return
         }
-        context.send(.retire(replica.group, epoch: table.epoch, term: owner.term), to: node)
+        context.send(.retire(replica.group, version: table.version, term: owner.term), to: node)
     }
 }

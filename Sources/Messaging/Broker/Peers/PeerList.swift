@@ -9,7 +9,7 @@ struct Peer {
     /// As the node last reported. A node that is drained, or whose disk has problems, gets no leaderships.
     var mayLead = true
     /// As the node last reported: its disk has space for guaranteed messages.
-    var hasRoom = true
+    var hasDiskSpace = true
     /// As the node last reported.
     var isShortOfMemory = false
     /// When the peer sent its last pulse, by its own clock, and when it arrived here.
@@ -67,7 +67,7 @@ struct PeerList: Sequence {
     mutating func record(_ pulse: NodePulse, from node: NodeID, at now: Instant) -> Peer? {
         guard let index = index(of: node) else { return nil }
         peers[index].pulse = (pulse.sent, now)
-        peers[index].hasRoom = pulse.hasRoom
+        peers[index].hasDiskSpace = pulse.hasDiskSpace
         peers[index].isShortOfMemory = pulse.isShortOfMemory
         return peers[index]
     }

@@ -80,7 +80,7 @@ final class PresenceRelay {
 
     private func welcomeNewcomers(_ name: RoomName) {
         guard let room = rooms[name], !room.newcomers.isEmpty, let list = room.view?.list else { return }
-        for (hub, serial) in room.newcomers { context.tell(.presenceListed(serial: serial, list), to: hub) }
+        for (hub, serial) in room.newcomers { context.notify(.presenceListed(serial: serial, list), to: hub) }
         room.watchers += room.newcomers
         room.newcomers = []
     }
@@ -99,16 +99,16 @@ final class PresenceRelay {
     private func ask(_ query: PresenceQuery, _ requester: PresenceQuestions.Requester) {
         let settings = context.settings
         guard context.featureLevel >= FeatureLevel.presence else {
-            return tell([requester], .failure(.featureLevel))
+            return notify([requester], .failure(.featureLevel))
         }
-        guard !relay.isDegraded else { return tell([requester], .failure(.noQuorum)) }
-        guard questions.requesterCount < settings.pendingFetches else { return tell([requester], .failure(.busy)) }
+        guard !relay.isDegraded else { return notify([requester], .failure(.noQuorum)) }
+        guard questions.requesterCount < settings.pendingFetches else { return notify([requester], .failure(.busy)) }
         questions.add(query, requester, until: context.now + settings.presenceGrace + .seconds(1))
         flush()
     }
 
-    private func tell(_ requesters: [PresenceQuestions.Requester], _ result: Result<PresencePage, PresenceError>) {
-        for requester in requesters { context.tell(.presenceAnswered(requester.token, result), to: requester.hub) }
+    private func notify(_ requesters: [PresenceQuestions.Requester], _ result: Result<PresencePage, PresenceError>) {
+        for requester in requesters { context.notify(.presenceAnswered(requester.token, result), to: requester.hub) }
     }
 
     // MARK: Calls
@@ -119,10 +119,10 @@ final class PresenceRelay {
         helloAt = .zero
     }
 
-    func degraded() { tell(questions.takeOverdue(at: .distantFuture), .failure(.noQuorum)) }
+    func degraded() { notify(questions.takeOverdue(at: .distantFuture), .failure(.noQuorum)) }
 
     func tick() {
-        tell(questions.takeOverdue(at: context.now), .failure(.timeout))
+        notify(questions.takeOverdue(at: context.now), .failure(.timeout))
         // If the owner cannot keep up with the changes, it is told all members again, which is shorter.
         if feed?.count ?? 0 > context.settings.presenceBacklog + 2 * size { hangUp() }
         flush(isTick: true)
@@ -191,7 +191,7 @@ final class PresenceRelay {
         func reportChanges() {
             for (name, room) in changed {
                 for (hub, serial) in room.watchers {
-                    context.tell(.presenceChanged(name, serial: serial, room.events), to: hub)
+                    context.notify(.presenceChanged(name, serial: serial, room.events), to: hub)
                 }
                 room.events = []
             }
@@ -210,7 +210,7 @@ final class PresenceRelay {
             case .answer(let token, let page):
                 // A page must not follow changes that are newer than it.
                 reportChanges()
-                tell(questions.answer(token), .success(page))
+                notify(questions.answer(token), .success(page))
             }
         }
         reportChanges()

@@ -66,7 +66,7 @@ final class RaftDriver {
 
     /// Does the periodic work of all replicas. Called about every 10 ms.
     func tickReplicas() {
-        var evictions = RaftLog.evictedTogether
+        var evictions = RaftLog.evictionBatch
         for replica in context.replicas.all where evictions > 0 {
             evictions -= replica.raft.evictMore(atMost: evictions)
         }

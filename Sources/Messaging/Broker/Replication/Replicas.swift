@@ -123,7 +123,7 @@ final class Replicas {
         }
         let membership: Membership
         var restored = orphan ?? RestoredReplica()
-        if table.epoch == 1 || orphan?.isFaulty == false {
+        if table.version == 1 || orphan?.isFaulty == false {
             let first = context.control.genesis?.replicas(of: partition) ?? table.replicas(of: partition)
             membership = Membership(voters: first)
         } else {
@@ -152,9 +152,9 @@ final class Replicas {
     /// Removes the replica except for its vote, because the group's leader no longer needs it. The request of an
     /// outdated leader is ignored: this replica may have acknowledged entries to a later one. Returns the replica if it
     /// was removed.
-    func retire(_ group: GroupID, epoch: UInt64, term: Term) -> Replica? {
+    func retire(_ group: GroupID, version: UInt64, term: Term) -> Replica? {
         guard let partition = group.partition, let replica = self[group], let table = context.control.placement,
-            table.epoch <= epoch, replica.raft.lastTerm <= term,
+            table.version <= version, replica.raft.lastTerm <= term,
             !table.replicas(of: partition).contains(context.settings.node), replica.raft.role != .leader,
             !replica.isServing, replica.pendingAppends == 0, !replica.receiver.isReceiving, !replica.saver.isSaving
         else { return nil }

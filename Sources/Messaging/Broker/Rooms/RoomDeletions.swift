@@ -46,7 +46,7 @@ struct RoomDeletions {
         _ settings: BrokerSettings
     ) -> Bool {
         if ending.contains(room) { return false }
-        guard state.format >= PartitionState.endingFormat, state.isVacant(room),
+        guard state.format >= PartitionState.deletionFormat, state.isVacant(room),
             state.stores(room)
         else { return true }
         if !ending.isEmpty { return false }

@@ -185,7 +185,7 @@ final class RoomOwner: Owner {
         for effect in effects {
             guard case .published(let relay, let sequence, let room, let outcome, let publication) = effect else {
                 switch effect {
-                case .roomsEnded: deletions.ended()
+                case .roomsDeleted: deletions.ended()
                 case .moved(let upTo): continueSweep(from: upTo)
                 case .released(let room, let epoch, let publication):
                     context.counters.scheduledPublishes += 1
@@ -460,7 +460,7 @@ final class RoomOwner: Owner {
         let since = now - lastHousekeeping
         if since >= context.settings.housekeeping {
             let time = timeOfEntry()
-            return withState { $0.format < PartitionState.endingFormat || $0.isHousekeepingDue(at: time) }
+            return withState { $0.format < PartitionState.deletionFormat || $0.isHousekeepingDue(at: time) }
         }
         guard since >= context.settings.raftTick, withState({ $0.isCrowded }) else { return false }
         let time = timeOfEntry()
@@ -470,7 +470,7 @@ final class RoomOwner: Owner {
     /// Each of these publishes may create a room. If that could exceed the limit, empty rooms are deleted first.
     private func makeSpace(for publishes: Int) {
         let mayFill = withState {
-            $0.roomLimit - $0.roomCount < 2 * publishes && $0.format >= PartitionState.endingFormat
+            $0.roomLimit - $0.roomCount < 2 * publishes && $0.format >= PartitionState.deletionFormat
         }
         if mayFill { context.hub.budget.spend(deleteRooms(isPressing: true), on: .cleanup) }
     }

@@ -186,7 +186,7 @@ final class RoomRelay: Relay {
     override func freesSpace(_ command: ArraySlice<UInt8>) -> Bool { RoomOperation.onlyRemoves(command) }
 
     override func fail(_ command: CommandStream.Command, _ error: RequestError) {
-        context.tell(
+        context.notify(
             command.isCounted ? .received(command.token, .failure(error)) : .published(command.token, .failure(error)),
             to: command.hub
         )
@@ -212,7 +212,7 @@ final class RoomRelay: Relay {
                 }
                 answer = .failure(.refused(result.outcome))
             }
-            context.tell(
+            context.notify(
                 isCounted
                     ? .received(token, answer.map { _ in Int(result.receivers) }) : .published(token, answer),
                 to: hub
@@ -232,7 +232,7 @@ final class RoomRelay: Relay {
 
     func announceCounted(_ room: RoomName, _ body: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
         guard owner != nil else {
-            return context.tell(.received(token, .success(deliverHere(room, body))), to: hub)
+            return context.notify(.received(token, .success(deliverHere(room, body))), to: hub)
         }
         ask(.announce(room, body, hub: hub, token))
     }
@@ -327,11 +327,11 @@ final class RoomRelay: Relay {
         guard let room = rooms[name], !room.waiting.isEmpty else { return }
         rooms[name]?.waiting = ShardSet()
         let head = RoomHead(epoch: room.epoch, first: 0, next: room.next)
-        tell(.registered(name, head: head, live: true), hubs: room.waiting)
+        notify(.registered(name, head: head, live: true), hubs: room.waiting)
     }
 
-    private func tell(_ message: HubMessage, hubs: ShardSet) {
-        for hub in hubs { context.tell(message, to: hub) }
+    private func notify(_ message: HubMessage, hubs: ShardSet) {
+        for hub in hubs { context.notify(message, to: hub) }
     }
 
     // MARK: Messages of rooms
@@ -359,7 +359,7 @@ final class RoomRelay: Relay {
     private func forward(_ name: RoomName, epoch: UInt64, _ publications: [Publication]) {
         guard let room = rooms[name], !publications.isEmpty else { return }
         context.counters.broadcasts += UInt64(publications.count)
-        tell(.publications(name, epoch: epoch, publications), hubs: room.hubs)
+        notify(.publications(name, epoch: epoch, publications), hubs: room.hubs)
     }
 
     private func registered(_ reply: FetchReply, _ room: Room) {
@@ -368,21 +368,21 @@ final class RoomRelay: Relay {
             // Nobody has a position in such a room. If its new history has messages, all of them are delivered.
             rooms[name]?.epoch = reply.head.epoch
             rooms[name]?.next = reply.head.first
-            tell(.resumed(name, epoch: reply.head.epoch, next: reply.head.first), hubs: room.hubs)
+            notify(.resumed(name, epoch: reply.head.epoch, next: reply.head.first), hubs: room.hubs)
             if reply.head.first < reply.head.next { return register(name) }
         } else if room.epoch == 0 || room.epoch != reply.head.epoch {
             rooms[name]?.epoch = reply.head.epoch
             rooms[name]?.next = reply.head.next
-            if room.epoch != 0 { tell(.roomReset(name), hubs: room.hubs) }
+            if room.epoch != 0 { notify(.roomReset(name), hubs: room.hubs) }
             if !room.isStored {
-                tell(.resumed(name, epoch: reply.head.epoch, next: reply.head.next), hubs: room.hubs)
+                notify(.resumed(name, epoch: reply.head.epoch, next: reply.head.next), hubs: room.hubs)
             }
         } else if reply.head.next < room.next {
             // This owner has not applied all the messages that were already seen here.
             return want(name)
         } else {
             var next = max(room.next, min(reply.head.first, reply.head.next))
-            tell(.resumed(name, epoch: room.epoch, next: next), hubs: room.hubs)
+            notify(.resumed(name, epoch: room.epoch, next: next), hubs: room.hubs)
             let publications = reply.publications.filter { $0.offset >= next }
             if let last = publications.last { next = last.offset + 1 }
             rooms[name]?.next = next
@@ -401,7 +401,7 @@ final class RoomRelay: Relay {
     func fetch(_ fetch: RoomRequest.Fetch, hub: Int) {
         guard requests.count < context.settings.pendingFetches, !isDegraded else {
             let error = isDegraded ? RequestError.noQuorum : .busy
-            return context.tell(.fetched(token: fetch.token, fetch.room, .failure(error)), to: hub)
+            return context.notify(.fetched(token: fetch.token, fetch.room, .failure(error)), to: hub)
         }
         var request = FetchRequest(
             partition: partition,
@@ -483,7 +483,7 @@ final class RoomRelay: Relay {
                 case .tooManyCursors: .failure(.tooManyCursors)
                 case .busy, .notOwner: .failure(.busy)
                 }
-            context.tell(.fetched(token: fetch.token, fetch.room, result), to: hub)
+            context.notify(.fetched(token: fetch.token, fetch.room, result), to: hub)
         default: break
         }
     }
@@ -496,14 +496,14 @@ final class RoomRelay: Relay {
         case .registration: break
         case .receipt: endReceiptWait()
         case .fetch(_, let hub, let fetch):
-            context.tell(.fetched(token: fetch.token, fetch.room, .failure(error)), to: hub)
-        case .announce(_, _, let hub, let request): context.tell(.received(request, .failure(error)), to: hub)
+            context.notify(.fetched(token: fetch.token, fetch.room, .failure(error)), to: hub)
+        case .announce(_, _, let hub, let request): context.notify(.received(request, .failure(error)), to: hub)
         case .channels(_, RoomRelay.ownHub, _): lifecycle?.read(nil)
         case .channels(_, let hub, let number):
-            context.tell(.channelReply(token: number, partition, .failure(error)), to: hub)
+            context.notify(.channelReply(token: number, partition, .failure(error)), to: hub)
         case .counts(_, let hub, let number), .patterns(let hub, let number):
             // There is no owner that counts. The subscription begins anyway, and is registered with the next owner.
-            context.tell(.counted(token: number), to: hub)
+            context.notify(.counted(token: number), to: hub)
         }
     }
 
@@ -518,7 +518,7 @@ final class RoomRelay: Relay {
     /// Changes the number of subscribers by `delta`. With `token` 0, nobody waits until the owner has noted it.
     func count(_ name: RoomName, hub: Int, delta: Int32, token: UInt64) {
         guard let room = rooms[name] else {
-            if token != 0 { context.tell(.counted(token: token), to: hub) }
+            if token != 0 { context.notify(.counted(token: token), to: hub) }
             return
         }
         rooms[name]?.subscribers += delta
@@ -553,12 +553,14 @@ final class RoomRelay: Relay {
     private func forwardToPatterns(_ name: RoomName, _ publications: [Publication]) {
         guard !patterns.isEmpty, !name.isHidden, !publications.isEmpty else { return }
         let channel = context.settings.channelNames.channel(of: name)
-        for hub in patterns.hubs(matching: channel) { context.tell(.patternPublications(name, publications), to: hub) }
+        for hub in patterns.hubs(matching: channel) {
+            context.notify(.patternPublications(name, publications), to: hub)
+        }
     }
 
     func ask(_ query: ChannelQuery, hub: Int, token: UInt64) {
         guard !isDegraded, requests.count < context.settings.pendingFetches else {
-            return context.tell(.channelReply(token: token, partition, .failure(.noQuorum)), to: hub)
+            return context.notify(.channelReply(token: token, partition, .failure(.noQuorum)), to: hub)
         }
         ask(.channels(query, hub: hub, token: token))
     }
@@ -574,12 +576,12 @@ final class RoomRelay: Relay {
         guard owner == node else { return }
         switch (requests[token], answer) {
         case (.counts(_, let hub, let number)?, .noted), (.patterns(let hub, let number)?, .noted):
-            context.tell(.counted(token: number), to: hub)
+            context.notify(.counted(token: number), to: hub)
         case (.announce(_, _, let hub, let request)?, .received(let receivers)):
-            context.tell(.received(request, .success(receivers)), to: hub)
+            context.notify(.received(request, .success(receivers)), to: hub)
         case (.channels(_, RoomRelay.ownHub, _)?, .channels(.table(let page))): lifecycle?.read(page)
         case (.channels(_, let hub, let number)?, .channels(let reply)):
-            context.tell(.channelReply(token: number, partition, .success(reply)), to: hub)
+            context.notify(.channelReply(token: number, partition, .success(reply)), to: hub)
         case (.receipt?, .noted): endReceiptWait()
         default: return
         }

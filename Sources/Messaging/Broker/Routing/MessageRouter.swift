@@ -66,8 +66,10 @@ final class MessageRouter {
             context.replicas[group]?.replay.hear(node, isReplaying: isOn, at: context.now)
         case .retireRequest(let group):
             if let replica = context.replicas[group] { memberships.receiveRetireRequest(replica, from: node) }
-        case .retire(let group, let epoch, let term):
-            if let replica = context.replicas.retire(group, epoch: epoch, term: term) { memberships.removed(replica) }
+        case .retire(let group, let version, let term):
+            if let replica = context.replicas.retire(group, version: version, term: term) {
+                memberships.removed(replica)
+            }
 
         case .digestRequest(let group, let index, let from):
             digests.answerRequest(group, at: index, from: from, for: node)
@@ -214,7 +216,7 @@ final class MessageRouter {
         guard case .announceCounted(let hub, let token, let partition, let room, let body) = request,
             let owner = ownerHere(partition)
         else { return context.relays.receive(request) }
-        context.tell(.received(token, .success(owner.announce(room, body))), to: hub)
+        context.notify(.received(token, .success(owner.announce(room, body))), to: hub)
     }
 
     /// Returns the owner of a partition of rooms if it is on this shard and the relay uses it too. A request to it

@@ -165,7 +165,7 @@ package enum BrokerEvent: Sendable {
     case peerRecovered(NodeID)
     case degraded(PartitionID)
     case restored(PartitionID)
-    case placementApplied(epoch: UInt64, partitions: Int)
+    case placementApplied(version: UInt64, partitions: Int)
     case snapshotInstalled(GroupID, index: LogIndex)
     case replicaFaulty(GroupID)
     /// Reported by the owner, because the script's client may not wait for its reply.

@@ -161,7 +161,7 @@ class Relay {
     ///   not expect refusals. The limits only hold for them when the stream is stuck, because clients that reconnect
     ///   after a timeout would let it grow forever.
     final func refusal(of command: ArraySlice<UInt8>, isPaced: Bool = false) -> RequestError? {
-        if context.lacksRoom(partition), !freesSpace(command) { return .noRoom }
+        if context.lacksDiskSpace(partition), !freesSpace(command) { return .diskFull }
         if isDegraded { return .noQuorum }
         if isPaced, !isStuck { return nil }
         let isFull =

@@ -76,10 +76,10 @@ final class SnapshotReceiver {
             transfer!.entries.append(entry)
         }
         if transfer!.isComplete { return installWhenIdle() }
-        tell(node, index: chunk.descriptor.index, received: transfer!.received)
+        notify(node, index: chunk.descriptor.index, received: transfer!.received)
     }
 
-    private func tell(_ node: NodeID, index: LogIndex, received: UInt64) {
+    private func notify(_ node: NodeID, index: LogIndex, received: UInt64) {
         context.send(.snapshotProgress(replica.group, index: index, received: received), to: node)
     }
 
@@ -89,7 +89,7 @@ final class SnapshotReceiver {
         if !replica.isFaulty, !replica.raft.prepareSnapshot(transfer.descriptor) {
             // The log has caught up in the meantime.
             self.transfer = nil
-            return tell(transfer.from, index: transfer.descriptor.index, received: .max)
+            return notify(transfer.from, index: transfer.descriptor.index, received: .max)
         }
         isInstalling = true
         context.outbox.storage.append(
@@ -123,7 +123,7 @@ final class SnapshotReceiver {
         guard let transfer, transfer.descriptor.index == index, isInstalling else { return nil }
         self.transfer = nil
         isInstalling = false
-        tell(transfer.from, index: index, received: .max)
+        notify(transfer.from, index: index, received: .max)
         return transfer
     }
 

@@ -114,7 +114,7 @@ final class SnapshotSaver {
         case .control: return false
         case .rooms(let owner):
             let (format, floor) = owner.withState { ($0.format, $0.logFloor) }
-            guard format >= PartitionState.endingFormat, floor > replica.raft.firstIndex,
+            guard format >= PartitionState.deletionFormat, floor > replica.raft.firstIndex,
                 context.hub.budget.allows(.cleanup)
             else { return false }
             // A snapshot that writes more than it frees waits, the longer the larger it is. Scheduled messages count

@@ -4,7 +4,7 @@ import Primitives
 /// no client protocol can represent all of them.
 package enum RestoreCall: Equatable, Sendable {
     case history(RoomName, after: UInt64, limit: Int)
-    case scheduled(RoomName, after: SchedulePlace)
+    case scheduled(RoomName, after: SchedulePosition)
     case publish([PublishCommand])
     case operation([RoomOperation])
 
@@ -43,7 +43,7 @@ package enum RestoreCall: Equatable, Sendable {
                 let room = RoomName(try reader.readBytes(limit: 1024, "room"))
                 return .scheduled(
                     room,
-                    after: SchedulePlace(due: try reader.readVarint(), serial: try reader.readVarint())
+                    after: SchedulePosition(due: try reader.readVarint(), serial: try reader.readVarint())
                 )
             case 2: return .publish(try RestoreCall.readCommands(&reader, of: bytes))
             case 3: return .operation(try RestoreCall.readOperations(&reader))
@@ -89,7 +89,7 @@ package struct RestoreAnswer: Equatable, Sendable {
     package var publications: [Publication] = []
     /// For `scheduled`: a page of ids, and where the next one begins.
     package var scheduledIDs: [[UInt8]] = []
-    package var next: SchedulePlace?
+    package var next: SchedulePosition?
     /// For `publish` and `operation`.
     package var outcomes: [PublishOutcome] = []
 
@@ -117,8 +117,8 @@ package struct RestoreAnswer: Equatable, Sendable {
             var answer = RestoreAnswer()
             answer.top = try reader.readVarint()
             (answer.retentionCount, answer.retentionBytes) = (try reader.readVarint(), try reader.readVarint())
-            let next = SchedulePlace(due: try reader.readVarint(), serial: try reader.readVarint())
-            if next != SchedulePlace() { answer.next = next }
+            let next = SchedulePosition(due: try reader.readVarint(), serial: try reader.readVarint())
+            if next != SchedulePosition() { answer.next = next }
             for _ in 0..<(try reader.readCount(limit: reader.remaining, "messages")) {
                 let (offset, time) = (try reader.readVarint(), try reader.readVarint())
                 let body = try reader.readBytes(limit: reader.remaining, "message")

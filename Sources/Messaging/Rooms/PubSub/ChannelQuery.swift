@@ -9,7 +9,7 @@ package enum ChannelQuery: Equatable, Sendable {
     /// All distinct patterns that clients are subscribed to.
     case patterns
     /// A page of the room's scheduled messages. Since feature level 3.
-    case scheduled(RoomName, after: SchedulePlace, limit: Int)
+    case scheduled(RoomName, after: SchedulePosition, limit: Int)
     /// Answered when a majority has confirmed the owner, so that no page is older than the one before it.
     case table(TableQuery)
 }

@@ -14,7 +14,7 @@ package struct Schedule: Sendable {
         /// Distinguishes the message from one that replaces it.
         var serial: UInt64
 
-        var position: SchedulePlace { SchedulePlace(due: message.due, serial: serial) }
+        var position: SchedulePosition { SchedulePosition(due: message.due, serial: serial) }
         fileprivate var weight: Int {
             room.count + message.id.count + message.idempotencyKey.count + message.body.count + Schedule.overhead
         }
@@ -121,11 +121,11 @@ package struct Schedule: Sendable {
     }
 
     /// Looks at all messages of the room once, but sorts no more than twice `limit` at a time.
-    func page(of room: RoomName, after position: SchedulePlace, limit: Int) -> SchedulePage {
+    func page(of room: RoomName, after position: SchedulePosition, limit: Int) -> SchedulePage {
         let all = slots[room] ?? [:]
         let limit = min(max(limit, 1), SchedulePage.limitMax)
-        var first: [(position: SchedulePlace, slot: Int)] = []
-        var bound = SchedulePlace(due: .max, serial: .max)
+        var first: [(position: SchedulePosition, slot: Int)] = []
+        var bound = SchedulePosition(due: .max, serial: .max)
         var later = 0
         func trim() {
             first.sort { $0.position < $1.position }

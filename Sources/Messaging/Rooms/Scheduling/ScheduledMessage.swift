@@ -39,7 +39,7 @@ package struct ScheduledMessage: Equatable, Sendable {
 
 /// A position in the order in which a room's scheduled messages are published: by time, and then as they were
 /// scheduled.
-package struct SchedulePlace: Comparable, Sendable {
+package struct SchedulePosition: Comparable, Sendable {
     package var due: Timestamp
     package var serial: UInt64
 
@@ -49,7 +49,7 @@ package struct SchedulePlace: Comparable, Sendable {
         self.serial = serial
     }
 
-    package static func < (one: SchedulePlace, other: SchedulePlace) -> Bool {
+    package static func < (one: SchedulePosition, other: SchedulePosition) -> Bool {
         (one.due, one.serial) < (other.due, other.serial)
     }
 }
@@ -63,9 +63,9 @@ package struct SchedulePage: Equatable, Sendable {
     package var total: UInt64
     package var messages: [ScheduledMessage]
     /// The position of the last message. Nil on the last page.
-    package var next: SchedulePlace?
+    package var next: SchedulePosition?
 
-    package init(total: UInt64, messages: [ScheduledMessage], next: SchedulePlace? = nil) {
+    package init(total: UInt64, messages: [ScheduledMessage], next: SchedulePosition? = nil) {
         self.total = total
         self.messages = messages
         self.next = next

@@ -97,7 +97,7 @@ extension PartitionState {
             if let slot = roomIndex[name], delete(slot) { deleted += 1 }
         }
         if deleted > 0 { eras.advance() }
-        effects.append(.roomsEnded(deleted))
+        effects.append(.roomsDeleted(deleted))
     }
 
     /// Returns false if the room contains something that is still needed.

@@ -138,7 +138,7 @@ extension PartitionState {
     /// Makes the taken messages due again, because their releases may never reach the log.
     package mutating func forgetReleases() { schedule.putBack() }
 
-    package func scheduled(in room: RoomName, after position: SchedulePlace, limit: Int) -> SchedulePage {
+    package func scheduled(in room: RoomName, after position: SchedulePosition, limit: Int) -> SchedulePage {
         schedule.page(of: room, after: position, limit: limit)
     }
 }

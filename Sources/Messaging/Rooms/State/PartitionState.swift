@@ -23,7 +23,7 @@ package struct PartitionState: Sendable {
     /// The format of version 0.1.0. Rooms are never deleted, and messages are never moved.
     static let firstFormat: UInt8 = 2
     /// From this format on, rooms can be deleted and messages can be moved.
-    package static let endingFormat: UInt8 = 3
+    package static let deletionFormat: UInt8 = 3
     /// From this format on, the positions of consumers belong to users.
     static let userFormat: UInt8 = 4
     /// From this format on, message ids outlive epochs, commands have authors, and cursors have details.
@@ -34,7 +34,7 @@ package struct PartitionState: Sendable {
     package static func format(at featureLevel: UInt16) -> UInt8 {
         switch featureLevel {
         case ...1: firstFormat
-        case 2: endingFormat
+        case 2: deletionFormat
         case 3: userFormat
         default: identityFormat
         }
@@ -142,7 +142,7 @@ package struct PartitionState: Sendable {
         /// The number of cursors that have moved.
         case cursorsMoved(Int)
         /// The number of rooms that an `end` command has removed.
-        case roomsEnded(Int)
+        case roomsDeleted(Int)
         /// Messages were moved. They no longer need the log below this entry.
         case moved(upTo: LogIndex)
     }

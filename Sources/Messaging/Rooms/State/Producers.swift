@@ -12,7 +12,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     /// The producer has skipped a sequence number, and must send `expected` next.
     case sequenceGap(expected: UInt64)
     /// A newer generation of the producer has taken over.
-    case fenced(currentEpoch: UInt64)
+    case fenced(currentGeneration: UInt64)
     /// The producer is unknown or forgotten. It must start again at sequence 0 with a higher generation.
     case unknownProducer
     /// A limit is reached: rooms per partition or producers per room.
@@ -71,7 +71,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case 1: self = .duplicate(Position(epoch: try reader.read(), offset: try reader.readVarint()))
         case 2: self = .duplicateUnknownOffset
         case 3: self = .sequenceGap(expected: try reader.readVarint())
-        case 4: self = .fenced(currentEpoch: try reader.readVarint())
+        case 4: self = .fenced(currentGeneration: try reader.readVarint())
         case 5: self = .unknownProducer
         case 6: self = .limitReached
         case 7: self = .scheduled(try reader.readVarint())
@@ -169,7 +169,7 @@ struct ProducerRegistry: Sendable {
 
     private func verdict(on stamp: ProducerStamp, after known: Producer?, _ roomEpoch: UInt64) -> PublishOutcome? {
         guard let known else { return stamp.sequence == 0 ? nil : .unknownProducer }
-        if stamp.epoch < known.generation { return .fenced(currentEpoch: known.generation) }
+        if stamp.epoch < known.generation { return .fenced(currentGeneration: known.generation) }
         if stamp.epoch > known.generation { return stamp.sequence == 0 ? nil : .sequenceGap(expected: 0) }
         if stamp.sequence <= known.lastSequence {
             let back = known.lastSequence - stamp.sequence

@@ -15,7 +15,7 @@ package struct ScriptCaller: Sendable {
         [command, Decimal.bytes(of: Int64(selectors.count))] + selectors + arguments
     }
 
-    /// The hidden command that asks for the calls of a script: `.tell command [argument …]`.
+    /// The hidden command that asks for the calls of a script: `.notify command [argument …]`.
     private static let telling = Array(".tell".utf8)
 
     /// Wraps a call so that its script reports the commands it runs. Since feature level 3.

@@ -38,7 +38,7 @@ struct KeyspaceTotals {
 }
 
 /// What the operating system reports about this process.
-package struct ProcessFigures: Sendable {
+package struct ProcessStatistics: Sendable {
     package var residentBytes: UInt64 = 0
     package var peakBytes: UInt64 = 0
     package var totalMemory: UInt64 = 0

@@ -130,7 +130,7 @@ extension RESPConnection {
         if let query = pipeline.query { return queryAnswered(query, request, result) }
         guard pipeline.answerBatch(request, result) else { return }
         while let outcome = pipeline.nextOutcome(&shard.budget) {
-            let isAnswered = carryOut(outcome)
+            let isAnswered = execute(outcome)
             releaseInvalidations()
             guard isAnswered else { return }
         }
@@ -140,7 +140,7 @@ extension RESPConnection {
 
     /// Returns false if the connection is closed or waits for a key, or if a transaction's next step has taken over.
     @inline(__always)
-    private func carryOut(_ outcome: CommandPipeline.BatchOutcome) -> Bool {
+    private func execute(_ outcome: CommandPipeline.BatchOutcome) -> Bool {
         switch outcome {
         case .reply(let batch, let replies):
             answer(batch, with: replies)
@@ -152,7 +152,7 @@ extension RESPConnection {
             transactionAnswered(queue, withoutNotes(replies), since: batch.started)
         case .block(let replies):
             emit(replies)
-            if let served = pipeline.takeServed() { carryOut(served) } else { finishIfEnded() }
+            if let served = pipeline.takeServed() { execute(served) } else { finishIfEnded() }
         case .close: closeInDoubt()
         }
         return false
@@ -188,7 +188,7 @@ extension RESPConnection {
         if error == .tooLong {
             return "ERR too long: a command or transaction is limited to \(KeyBatch.byteLimit) bytes; nothing was done"
         }
-        if error == .noRoom { return RESPConnection.diskFull }
+        if error == .diskFull { return RESPConnection.diskFull }
         if error == .noMemory { return "OOM command not allowed: a node that stores these keys is out of memory" }
         // Clients retry after these errors.
         let why =
@@ -232,10 +232,10 @@ extension RESPConnection {
 
     func served(_ ticket: UInt64, _ reply: [UInt8]?) {
         pipeline.serve(ticket: ticket, reply)
-        if let served = pipeline.takeServed() { carryOut(served) }
+        if let served = pipeline.takeServed() { execute(served) }
     }
 
-    private func carryOut(_ served: CommandPipeline.Served) {
+    private func execute(_ served: CommandPipeline.Served) {
         guard case .reply(let reply, let row, let ticket) = served else { return closeInDoubt() }
         shard.endTicket(ticket)
         shard.metrics.count(row, microseconds: 0, reply: reply)

@@ -45,7 +45,7 @@ package struct StreamCopy: Sendable {
     package var consumers: Int { stream.cursors.count }
     package var isComplete: Bool { next >= stream.head.next }
 
-    /// The first part. Pass its outcome to `goOn(after:)`.
+    /// The first part. Pass its outcome to `proceed(after:)`.
     package var beginning: RoomPart {
         let cursors = stream.cursors.filter { $0.consumer.count <= ConsumerName.limit }.map { cursor in
             RoomPart.Cursor(
@@ -65,7 +65,7 @@ package struct StreamCopy: Sendable {
 
     /// Takes the room's last position in the cluster. Returns false if `beginning` has to be sent once more, because an
     /// earlier pass has copied messages that Redis has lost since.
-    package mutating func goOn(after position: Position) -> Bool {
+    package mutating func proceed(after position: Position) -> Bool {
         guard position.offset < stream.head.next else {
             epoch = position.epoch + 1
             return false

@@ -20,7 +20,7 @@ struct ConfiguredAccess {
         }
         if action == .presence, !namespace.presence { return .denied("\(namespace.keyPath).presence", "it is false") }
         let rules =
-            configuration.webhooks.contains { RoomForwarder.letterRoom(of: $0.name) == name }
+            configuration.webhooks.contains { RoomForwarder.deadLetterRoom(of: $0.name) == name }
             ? AccessRules.tokensOnly
             : GatewayNamespace(namespace, of: configuration).accessRules(
                 knowsUsers: configuration.auth.knowsUsers,

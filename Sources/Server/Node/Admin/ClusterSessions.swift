@@ -66,7 +66,7 @@ final class ClusterSessions: Sendable {
         var answers: [(shard: GatewayShard, answer: EdgeAnswer)] = []
         for shard in shards {
             // Only a loop that has been shut down does not answer, and it has no clients.
-            if let answer = try? await shard.loop.loop.submit({ shard.edge.carryOut(call) }).get() {
+            if let answer = try? await shard.loop.loop.submit({ shard.edge.execute(call) }).get() {
                 answers.append((shard, answer))
             }
         }

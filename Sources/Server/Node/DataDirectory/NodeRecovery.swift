@@ -78,7 +78,7 @@ package struct NodeRecovery {
     private static let readBytes = 4 << 20
 
     /// Carries out this node's part of the plan. Can be repeated if it was interrupted.
-    package func carryOut(_ plan: RecoveryPlan) throws {
+    package func execute(_ plan: RecoveryPlan) throws {
         // From now on, all survivors refuse the lost nodes.
         let former = plan.control.formerNodes + plan.lost.map { FormerNode(id: $0.id, name: $0.name) }
         let list = MemberList(

@@ -120,7 +120,7 @@ final class NodeWatermarks: Sendable {
             return (hasGrown, watermarks)
         }
         let done: LogWriter.Completion<Void> = { [self] _ in state.withLock { $0.pending -= 1 } }
-        if hasGrown { writer.runOnKeeper({ [seal] in seal.renew() }, completion: done) }
+        if hasGrown { writer.runOnMaintenanceThread({ [seal] in seal.renew() }, completion: done) }
         if let watermarks { writer.writeNote(NodeWatermarks.peersFile, watermarks, completion: done) }
     }
 
@@ -131,7 +131,7 @@ final class NodeWatermarks: Sendable {
         shard.atEveryTick { [self] now, _ in
             guard now >= due else { return }
             due = now + DiskWatermark.interval
-            mesh?.links.tell(own.encoded)
+            mesh?.links.notify(own.encoded)
             save(at: now)
         }
     }

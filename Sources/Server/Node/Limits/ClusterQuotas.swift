@@ -13,7 +13,7 @@ import Sessions
 /// Enforces the cluster-wide quotas of the configuration. It gives a node's shards and its mesh access to one
 /// `QuotaLedger`.
 final class ClusterQuotas: ClusterQuota {
-    private final class Place: ConnectionPlace {
+    private final class Permit: ConnectionPermit {
         let quotas: ClusterQuotas
         let keys: [QuotaKey]
 
@@ -63,16 +63,16 @@ final class ClusterQuotas: ClusterQuota {
 
     // MARK: Clients
 
-    func place(of identity: Identity, insteadOf former: (any ConnectionPlace)?) -> (any ConnectionPlace)? {
+    func permit(of identity: Identity, insteadOf former: (any ConnectionPermit)?) -> (any ConnectionPermit)? {
         var wanted = Set(identity.limitedRoles).flatMap { quota(.roleConnections, Array($0.utf8)) }
         let perUser = roles.connectionsPerUser(identity, else: connectionsPerUser)
         if perUser > 0, !identity.user.isEmpty { wanted.append((QuotaKey(.userConnections, identity.user), perUser)) }
-        let held = (former as? Place)?.keys ?? []
+        let held = (former as? Permit)?.keys ?? []
         if let former, Set(held) == Set(wanted.map(\.key)) { return former }
-        return place(wanted.map { ($0.key, held.contains($0.key) ? .max : $0.limit) })
+        return permit(wanted.map { ($0.key, held.contains($0.key) ? .max : $0.limit) })
     }
 
-    func place(inNamespace prefix: [UInt8]) -> (any ConnectionPlace)? { place(quota(.namespaceConnections, prefix)) }
+    func permit(inNamespace prefix: [UInt8]) -> (any ConnectionPermit)? { permit(quota(.namespaceConnections, prefix)) }
 
     func publishRefusal(of identity: Identity, inNamespace prefix: [UInt8], at now: Instant) -> PolicyRefusal? {
         var wanted = quota(.namespacePublishes, prefix)
@@ -90,12 +90,12 @@ final class ClusterQuotas: ClusterQuota {
         return limits[key].map { [(key, $0)] } ?? []
     }
 
-    private func place(_ wanted: [(key: QuotaKey, limit: Int)]) -> Place? {
+    private func permit(_ wanted: [(key: QuotaKey, limit: Int)]) -> Permit? {
         if !wanted.isEmpty, let full = ledger.withLock({ $0.connect(wanted) }) {
             refusals[Int(full.kind.rawValue)].increment()
             return nil
         }
-        return Place(self, wanted.map(\.key))
+        return Permit(self, wanted.map(\.key))
     }
 
     // MARK: Peers

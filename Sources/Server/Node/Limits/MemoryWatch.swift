@@ -31,7 +31,7 @@ final class MemoryWatch: Sendable {
             return true
         }
         guard isDue else { return state.withLock { $0.isShort } }
-        let headroom = MemoryHeadroom.look()
+        let headroom = MemoryHeadroom.measure()
         let (isShort, hasChanged) = state.withLock { state -> (Bool, Bool) in
             let largest = state.keyspaces.values.max() ?? 0
             let isShort = headroom.isShort(isStill: state.isShort, largestKeyspace: largest)

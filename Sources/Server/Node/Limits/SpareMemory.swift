@@ -33,7 +33,7 @@ enum SpareMemory {
             } else if let bytes = threshold(
                 in: round,
                 worked: now - before,
-                residentBytes: Int(ProcessFigures.read().residentBytes)
+                residentBytes: Int(ProcessStatistics.read().residentBytes)
             ) {
                 vencejo_release_heap(bytes)
             }
@@ -42,7 +42,7 @@ enum SpareMemory {
 
     /// The seconds of processor time since the start.
     private static func worked() -> Double {
-        let figures = ProcessFigures.read()
+        let figures = ProcessStatistics.read()
         return figures.userSeconds + figures.systemSeconds
     }
 

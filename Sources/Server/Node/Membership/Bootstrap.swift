@@ -81,8 +81,8 @@ final class Bootstrap: @unchecked Sendable {
             linked.removeAll { $0.0 == node }
             kept.removeAll { $0.node == node }
             search.part(from: node)
-        case .refused(_, let reason, let isStranger):
-            if isStranger { break }
+        case .refused(_, let reason, let isUnauthenticated):
+            if isUnauthenticated { break }
             if router == nil, reason.hasPrefix("refused by the peer: \(MemberList.givenUp)") {
                 logger.endProcess(reason, status: NodeError.leftStatus)
             }

@@ -174,7 +174,7 @@ final class NodeGossip: @unchecked Sendable {
         var metadata = gossip.node.me.metadata
         metadata.connections = UInt32(clamping: count)
         metadata.load = UInt8(clamping: count * 100 / max(1, limit))
-        metadata.placementEpoch = runtimes[0].broker.placement?.epoch ?? 0
+        metadata.placementVersion = runtimes[0].broker.placement?.version ?? 0
         metadata.isDraining = isDraining.withLock { $0 }
         // Once admitted, the node never asks to join again in this process. If it is removed from the cluster, it must
         // not be admitted again by itself.

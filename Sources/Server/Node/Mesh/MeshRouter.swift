@@ -43,9 +43,9 @@ final class MeshRouter: Sendable {
         case .message(let node, .quotaUsage(let usage)): quotas?.receive(usage, from: node)
         case .message(let node, let message):
             if !relay.receive(message, from: node) { deliver(message, from: node) }
-        case .refused(let address, let reason, let isStranger):
+        case .refused(let address, let reason, let isUnauthenticated):
             logger.warning("mesh connection refused", metadata: ["address": "\(address)", "reason": "\(reason)"])
-            guard !isStranger else { return }
+            guard !isUnauthenticated else { return }
             if reason.contains(MemberList.givenUp) { givenUp(address, reason) }
         }
     }

@@ -46,9 +46,9 @@ struct BrokerJournal: Sendable {
         case .restored(let partition):
             events.append(kind: "quorum", "\(partition) has an owner again")
             logger.debug("restored", metadata: ["partition": "\(partition)"])
-        case .placementApplied(let epoch, let partitions):
-            events.append(kind: "placement", "epoch \(epoch), \(partitions) partitions")
-            logger.info("placement", metadata: ["epoch": "\(epoch)", "partitions": "\(partitions)"])
+        case .placementApplied(let version, let partitions):
+            events.append(kind: "placement", "epoch \(version), \(partitions) partitions")
+            logger.info("placement", metadata: ["epoch": "\(version)", "partitions": "\(partitions)"])
         case .snapshotInstalled(let group, let index):
             events.append(kind: "snapshot", "\(group) was replaced by a snapshot at \(index)")
             logger.notice("snapshot installed", metadata: ["group": "\(group)", "index": "\(index)"])

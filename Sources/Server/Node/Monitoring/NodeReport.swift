@@ -119,9 +119,9 @@ package struct NodeReport: NodeReporting {
     private static func health(_ shards: [BrokerStatus], splitBrain: String?) -> StatusReport.Health {
         let missing = shards.missingCopies
         var problems = splitBrain.map { [$0] } ?? []
-        if shards.contains(where: { $0.placementEpoch == 0 }) { problems.append(unplaced) }
+        if shards.contains(where: { $0.placementVersion == 0 }) { problems.append(unplaced) }
         if let ownerless = ownerless(shards) { problems.append(ownerless) }
-        let full = shards.flatMap(\.partitions).count(where: \.lacksRoom)
+        let full = shards.flatMap(\.partitions).count(where: \.lacksDiskSpace)
         if full > 0 { problems.append("the disks of all nodes that keep \(full) partitions are full") }
         let differing = shards.flatMap(\.openDifferences)
         if !differing.isEmpty {
@@ -167,7 +167,7 @@ package struct NodeReport: NodeReporting {
             degraded: reports.contains { $0.isDegraded },
             diskHealthy: reports.allSatisfy { $0.broker.disk == .well },
             controlLeader: name(reports.first?.broker.controlLeader),
-            placementEpoch: reports.map(\.broker.placementEpoch).max() ?? 0,
+            placementEpoch: reports.map(\.broker.placementVersion).max() ?? 0,
             featureLevel: (reports.first?.broker.featureLevel).map(Int.init),
             connections: connections,
             sessions: reports.sum(\.broker.sessions),

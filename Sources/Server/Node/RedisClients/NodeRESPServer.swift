@@ -45,7 +45,7 @@ final class NodeRESPServer: Sendable {
         self.saves = saves
         var actions = RESPActions(
             save: { saves.save(inboxes, waitsForEnd: $0, $1) },
-            process: { ProcessFigures.read() },
+            process: { ProcessStatistics.read() },
             persistence: { saves.report },
             digest: Digest.hexadecimal,
             changeUsers: { records.change($0, revision: $1, done: $2) },
@@ -88,7 +88,7 @@ final class NodeRESPServer: Sendable {
     private static func refusalLog(_ logger: Logger, _ denials: AuditLog?)
         -> @Sendable (RESPRefusal, () -> String) -> Void
     {
-        let lines = RankedLock(.registry, RESPRefusal.allCases.map { _ in SeldomLine() })
+        let lines = RankedLock(.registry, RESPRefusal.allCases.map { _ in LogThrottle() })
         return { refusal, text in
             if refusal != .request { denials?.note(refusal: "\(refusal)", text(), via: "redis") }
             guard let unwritten = lines.withLock({ $0[refusal.rawValue].take(at: MonotonicClock.now()) }) else {

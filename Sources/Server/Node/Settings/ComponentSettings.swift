@@ -195,7 +195,7 @@ extension GatewayConfiguration {
         broadcastRoom = configuration.gateway.broadcastRoom
         lifecycleRoom = configuration.lifecycleRoom
         ownRooms = Set([lifecycleRoom].compactMap { $0 } + configuration.mirrors.map { RoomName($0.room) })
-        deadLetterRooms = Set(configuration.webhooks.map { RoomForwarder.letterRoom(of: $0.name) })
+        deadLetterRooms = Set(configuration.webhooks.map { RoomForwarder.deadLetterRoom(of: $0.name) })
         namespaces = configuration.namespaces.map { GatewayNamespace($0, of: configuration) }
         audit = setup.audit.rooms
         denials = setup.audit.denials

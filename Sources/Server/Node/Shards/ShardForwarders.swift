@@ -15,7 +15,7 @@ import WebSocket
 final class ShardForwarders {
     private let broker: Broker
     private let logger: Logger
-    private var forwarders: [(forwarder: RoomForwarder, subject: String, backlogLine: SeldomLine)] = []
+    private var forwarders: [(forwarder: RoomForwarder, subject: String, backlogLine: LogThrottle)] = []
     private var nextBacklogCheck = Instant.zero
     private var stream: StreamReceiver?
 
@@ -27,7 +27,7 @@ final class ShardForwarders {
             broker.settings.hub.map.shard(of: broker.partition(of: room)) == broker.settings.shard
         }
         func add(_ settings: RoomForwarder.Settings, _ receiver: any EventReceiver, as subject: String) {
-            var line = SeldomLine()
+            var line = LogThrottle()
             var settings = settings
             settings.backlogLimit = UInt64(configuration.limits.webhookBacklog)
             let forwarder = RoomForwarder(settings, gateway.edge, receiver) { reason in
@@ -37,7 +37,7 @@ final class ShardForwarders {
                     metadata: ["reason": "\(reason)", "since_last": "\(unwritten)"]
                 )
             }
-            forwarders.append((forwarder, subject, SeldomLine()))
+            forwarders.append((forwarder, subject, LogThrottle()))
         }
         for hook in configuration.webhooks {
             let room = RoomName(configuration.room(of: hook))

@@ -227,13 +227,13 @@ final class ShardRuntime: @unchecked Sendable {
                 operatorRequests.handle(box.edge, broker.hub)
             }
             for event in box.events where shard.index == 0 || !event.isSeenByAllShards { node.journal.note(event) }
-            for decision in box.decisions { node.carryOut(decision, controlVersion: broker.control.version) }
+            for decision in box.decisions { node.execute(decision, controlVersion: broker.control.version) }
             for (token, reply) in box.controlReplies { control.answered(token, reply) }
             box.removeAll()
             rounds += 1
         } while rounds < 16
         swap(&box, &emptied)
-        if let work = broker.hub.takeDetourWork() { node.takeover.carry(work) }
+        if let work = broker.hub.collectTakeoverWork() { node.takeover.carry(work) }
         // There may be more work. It waits for the next turn, so that sockets are read in between.
         if rounds == 16 || broker.hasPostponed { shard.setNeeds(.step) }
     }
@@ -255,7 +255,7 @@ final class ShardRuntime: @unchecked Sendable {
         let writer = node.writer
         switch request {
         case .append(let ticket, let items, let isKeysOnly):
-            if isKeysOnly, items.count == 1, writeAtOnce(items[0]) { return broker.onDurable(ticket: ticket) }
+            if isKeysOnly, items.count == 1, writeInline(items[0]) { return broker.onDurable(ticket: ticket) }
             let append = Append(
                 sync: isKeysOnly ? keySyncPolicy : syncPolicy,
                 items: items.map { LogItem(group: $0.group, hardState: $0.hardState, entries: $0.entries) }
@@ -267,11 +267,11 @@ final class ShardRuntime: @unchecked Sendable {
             }
         case .saveSnapshot(let group, let descriptor, let state): save(state, of: group, descriptor)
         case .encodeState(let group, let index, let state):
-            writer.runBehindOthers({ state.encoded() }) { [self] bytes in post(.stateEncoded(group, index, bytes)) }
+            writer.runAtLowPriority({ state.encoded() }) { [self] bytes in post(.stateEncoded(group, index, bytes)) }
         case .digestState(let group, let index, let state):
-            writer.runBehindOthers({ state.digest }) { [self] digest in post(.stateDigested(group, index, digest)) }
+            writer.runAtLowPriority({ state.digest }) { [self] digest in post(.stateDigested(group, index, digest)) }
         case .decodeState(let group, let index, let decode):
-            writer.runBehindOthers(decode) { [self] state in post(.stateDecoded(group, index, state)) }
+            writer.runAtLowPriority(decode) { [self] state in post(.stateDecoded(group, index, state)) }
         case .runSlowCommand(let command):
             WorkerThread.start { [self] in
                 command.run()
@@ -318,9 +318,9 @@ final class ShardRuntime: @unchecked Sendable {
 
     /// Writes a single Redis key entry without the lists and completions of `submit`, which take longer than the write.
     /// Returns false if the entry must go through `submit`.
-    private func writeAtOnce(_ item: StorageRequest.Item) -> Bool {
+    private func writeInline(_ item: StorageRequest.Item) -> Bool {
         item.entries.count == 1 && appends.count == 0 && !node.disk.isGone
-            && node.writer.writeAtOnce(item.entries[0], of: item.group, hardState: item.hardState, sync: keySyncPolicy)
+            && node.writer.writeInline(item.entries[0], of: item.group, hardState: item.hardState, sync: keySyncPolicy)
     }
 
     private func submit(_ ticket: UInt64, _ append: Append) {
@@ -396,7 +396,7 @@ extension ShardRuntime: DirectLog {
     }
 
     func write(_ entry: Entry, of group: GroupID) -> Bool {
-        node.writer.writeAtOnce(entry, of: group, sync: keySyncPolicy)
+        node.writer.writeInline(entry, of: group, sync: keySyncPolicy)
     }
 }
 

@@ -107,7 +107,7 @@ final class NodeTakeover: @unchecked Sendable {
         inboxes.post(
             .call { [self] runtime in
                 runtime.broker.hub.follow(route)
-                if let work = runtime.broker.hub.takeDetourWork() { carry(work) }
+                if let work = runtime.broker.hub.collectTakeoverWork() { carry(work) }
                 // Inboxes are FIFO, so this confirmation arrives after the hub's last requests.
                 inboxes.post(.call { [self] _ in unconfirmed -= 1 }, to: 0)
             }
@@ -115,7 +115,7 @@ final class NodeTakeover: @unchecked Sendable {
     }
 
     /// Forwards a hub's requests and outcomes to shard 0. Called on the hub's loop.
-    func carry(_ work: DetourWork) {
+    func carry(_ work: TakeoverWork) {
         inboxes.post(
             .call { [self] _ in
                 if !work.requests.isEmpty { redis?.receive(work.requests) }

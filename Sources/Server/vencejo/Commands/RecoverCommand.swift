@@ -103,7 +103,7 @@ struct RecoverCommand: AsyncParsableCommand {
             Output.error("Nothing was done. If the disks of the lost nodes are gone for good: --accept-data-loss")
             throw ExitCode.failure
         }
-        try recovery.carryOut(plan)
+        try recovery.execute(plan)
         Output.line("\(recovery.report.name) is recovered: start it when all survivors are.")
     }
 

@@ -18,7 +18,7 @@ extension LogStore {
     /// Whether a record with this many items and bytes of entries fits into the active file. Writing it then neither
     /// creates a file nor syncs.
     @_specialize(where D == PosixDisk)
-    package func hasRoom(bytes: Int, items: Int) -> Bool {
+    package func hasSpace(bytes: Int, items: Int) -> Bool {
         let bound = RecordHeader.size * 2 + bytes + items * 80
         return writer.file != nil && !writer.isCutOff && writer.plainBytes < plainCapacity
             && writer.offset + bound <= writer.capacity
@@ -86,12 +86,12 @@ extension LogStore {
         return lsn
     }
 
-    /// Writes the next entry of a group as a record of its own, without the lists that a batch needs. `hasRoom` must be
-    /// true for it, and nothing may be staged.
+    /// Writes the next entry of a group as a record of its own, without the lists that a batch needs. `hasSpace` must
+    /// be true for it, and nothing may be staged.
     @_specialize(where D == PosixDisk)
     package func append(_ entry: Entry, of group: GroupID, hardState: HardState?) throws(StorageError) {
         assert(writer.encoder.isEmpty, "nothing is staged")
-        assert(hasRoom(bytes: entry.data.count, items: 1), "the entry fits in the active file")
+        assert(hasSpace(bytes: entry.data.count, items: 1), "the entry fits in the active file")
         let (slot, incarnation) = try locked { (state) throws(StorageError) in
             try state.checkUsable()
             let slot = state.slot(of: group)
@@ -126,7 +126,7 @@ extension LogStore {
 
     /// Begins a sync of everything written so far. Returns nil if all of it is durable.
     ///
-    /// Until `endSync`, the writer's side may only write records for which `hasRoom` is true.
+    /// Until `endSync`, the writer's side may only write records for which `hasSpace` is true.
     package func beginSync() throws(StorageError) -> LogSync? {
         try locked { (state) throws(StorageError) in try state.checkUsable() }
         if writer.isCutOff { try rotate() }

@@ -47,7 +47,8 @@ extension LogWriter {
     }
 
     /// Queues a short job that may block on the disk for the maintenance thread.
-    package func runOnKeeper(_ work: @escaping @Sendable () -> Void, completion: @escaping Completion<Void>) {
+    package func runOnMaintenanceThread(_ work: @escaping @Sendable () -> Void, completion: @escaping Completion<Void>)
+    {
         request(completion) { _ in work() }
     }
 

@@ -122,10 +122,10 @@ extension LogWriter {
 
     /// Writes a submission that needs no sync on the caller's thread. If more than a write is necessary, the submission
     /// is queued.
-    func writeAtOnce(_ submission: Submission) {
+    func writeInline(_ submission: Submission) {
         var outcome: Result<Void, StorageError>?
         var left = Leftover.unpromised
-        if case .items(let items) = submission.work, store.hasRoom(bytes: submission.bytes, items: items.count),
+        if case .items(let items) = submission.work, store.hasSpace(bytes: submission.bytes, items: items.count),
             store.sealedFiles <= store.settings.sealedFileLimit
         {
             let written = write([submission], isDirty: false)
@@ -145,7 +145,7 @@ extension LogWriter {
 
     /// Writes the next entry of a group on the caller's thread. Returns false if it would have to wait for other writes
     /// or for a sync, or if the write fails. The entry then needs `submit`.
-    package func writeAtOnce(_ entry: Entry, of group: GroupID, hardState: HardState? = nil, sync policy: SyncPolicy)
+    package func writeInline(_ entry: Entry, of group: GroupID, hardState: HardState? = nil, sync policy: SyncPolicy)
         -> Bool
     {
         let bytes = entry.data.count + 16
@@ -153,7 +153,7 @@ extension LogWriter {
         let now = monotonicNow()
         guard inbox.with({ ($0.takeCallersTurn(at: now), false) }) else { return false }
         var isWritten = false
-        if store.hasRoom(bytes: bytes, items: 1), store.sealedFiles <= store.settings.sealedFileLimit {
+        if store.hasSpace(bytes: bytes, items: 1), store.sealedFiles <= store.settings.sealedFileLimit {
             do throws(StorageError) {
                 try store.append(entry, of: group, hardState: hardState)
                 isWritten = true

@@ -156,7 +156,7 @@ package final class LogWriter: Sendable {
         switch outcome {
         case .queued: break
         case .refused: completion(.failure(.stopped))
-        case .callersTurn: writeAtOnce(submission)
+        case .callersTurn: writeInline(submission)
         }
     }
 
@@ -190,7 +190,7 @@ package final class LogWriter: Sendable {
         request(completion) { [self] (store) throws(StorageError) in
             let file = try store.beginSnapshot(group: group, descriptor: descriptor)
             // Keep flushing in the meantime. The log keeps growing, and appends would otherwise stall.
-            let outcome = WorkerThread.runBehindOthers({ file.write(encode) }) { _ = flush() }
+            let outcome = WorkerThread.runAtLowPriority({ file.write(encode) }) { _ = flush() }
             try store.endSnapshot(file, outcome)
         }
     }
@@ -205,7 +205,7 @@ package final class LogWriter: Sendable {
     }
 
     /// Does long work on a thread of its own, as `saveSnapshot` does, so that no event loop has to wait for it.
-    package func runBehindOthers<Result>(
+    package func runAtLowPriority<Result>(
         _ work: @escaping @Sendable () -> Result,
         completion: @escaping @Sendable (Result) -> Void
     ) {

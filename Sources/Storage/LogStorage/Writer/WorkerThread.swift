@@ -60,7 +60,7 @@ package struct WorkerThread: @unchecked Sendable {
     /// Runs `body` on a low-priority thread, and returns its result without copying it.
     ///
     /// - Parameter chore: called every 20 ms while waiting.
-    static func runBehindOthers<Result: Sendable>(
+    static func runAtLowPriority<Result: Sendable>(
         _ body: @escaping @Sendable () -> Result,
         meanwhile chore: () -> Void
     ) -> Result {

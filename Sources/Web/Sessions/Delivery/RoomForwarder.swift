@@ -67,13 +67,13 @@ package final class RoomForwarder {
     private static let renewal = Interval.seconds(3600)
     static let retry = MessageBody(payload: Array(#""retry""#.utf8)[...]).encoded()[...]
 
-    package static func letterRoom(of name: String) -> RoomName { RoomName("$webhook:" + name) }
+    package static func deadLetterRoom(of name: String) -> RoomName { RoomName("$webhook:" + name) }
 
     package let settings: Settings
     private let edge: ClientEdge
     private let receiver: any EventReceiver
     private let warn: (String) -> Void
-    private let letterRoom: RoomName
+    private let deadLetterRoom: RoomName
 
     /// Nil while another node does the work.
     private var session: SessionID?
@@ -106,7 +106,7 @@ package final class RoomForwarder {
         self.edge = edge
         self.receiver = receiver
         self.warn = warn
-        letterRoom = RoomForwarder.letterRoom(of: settings.name)
+        deadLetterRoom = RoomForwarder.deadLetterRoom(of: settings.name)
     }
 
     /// Call it about every 10 ms.
@@ -144,7 +144,7 @@ package final class RoomForwarder {
         holding.backlogLimit = settings.backlogLimit
         edge.broker.subscribe(token(.room, opened), room: settings.room, options: holding)
         if settings.attempts != nil {
-            edge.broker.subscribe(token(.deadLetters, opened), room: letterRoom, options: options)
+            edge.broker.subscribe(token(.deadLetters, opened), room: deadLetterRoom, options: options)
         }
         edge.calledBroker()
     }
@@ -264,7 +264,7 @@ package final class RoomForwarder {
         (isBusy, isDeadLetterTurn) = (true, false)
         edge.broker.table(
             token(.deadLetters, session),
-            query: TableQuery(room: letterRoom, after: retry.after, limit: 1)
+            query: TableQuery(room: deadLetterRoom, after: retry.after, limit: 1)
         )
         edge.calledBroker()
     }
@@ -326,7 +326,7 @@ package final class RoomForwarder {
         letter.key = key
         isBusy = true
         let terms = TableTerms([.absent(key)], keysMax: RoomForwarder.deadLettersMax)
-        edge.broker.change(token(.deadLetterWrite, session), PublishCommand(letterRoom, letter, terms))
+        edge.broker.change(token(.deadLetterWrite, session), PublishCommand(deadLetterRoom, letter, terms))
         edge.calledBroker()
     }
 
@@ -356,7 +356,7 @@ package final class RoomForwarder {
             guard reason == nil else { return }
             edge.broker.change(
                 .nobody,
-                PublishCommand(letterRoom, MessageBody(removing: key), TableTerms([.present(key)]))
+                PublishCommand(deadLetterRoom, MessageBody(removing: key), TableTerms([.present(key)]))
             )
             edge.calledBroker()
         }
@@ -364,6 +364,6 @@ package final class RoomForwarder {
 
     /// A retry request stays unacknowledged until it is complete, so that it survives a failover.
     private func acknowledgeDeadLetters() {
-        acknowledge(.deadLetters, letterRoom, upTo: retries.first.map { $0.offset - 1 } ?? lastDeadLetter)
+        acknowledge(.deadLetters, deadLetterRoom, upTo: retries.first.map { $0.offset - 1 } ?? lastDeadLetter)
     }
 }

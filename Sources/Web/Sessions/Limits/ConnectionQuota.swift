@@ -8,12 +8,12 @@ package protocol ConnectionQuota: Sendable {
     /// - Parameters:
     ///   - peer: the address at the other end of the connection, which may be a proxy.
     ///   - forwarded: the addresses in the request's `X-Forwarded-For`.
-    func place(at peer: String, forwarded: [String]) -> (any ConnectionPlace)?
+    func permit(at peer: String, forwarded: [String]) -> (any ConnectionPermit)?
 
     /// Acquires a permit for the user and all of its roles. Returns nil if any of them is at its limit.
     ///
     /// - Parameter former: the permit of the client's previous identity, which the new one replaces.
-    func place(of identity: Identity, insteadOf former: (any ConnectionPlace)?) -> (any ConnectionPlace)?
+    func permit(of identity: Identity, insteadOf former: (any ConnectionPermit)?) -> (any ConnectionPermit)?
 }
 
 /// The publish rate limit per user. All shards of a node share it.
@@ -31,12 +31,12 @@ package protocol AddressQuota: Sendable {
 /// The quotas that count the clients of all nodes. All shards of a node share it.
 package protocol ClusterQuota: Sendable {
     /// As in `ConnectionQuota`.
-    func place(of identity: Identity, insteadOf former: (any ConnectionPlace)?) -> (any ConnectionPlace)?
+    func permit(of identity: Identity, insteadOf former: (any ConnectionPermit)?) -> (any ConnectionPermit)?
     /// Returns nil if the namespace is at its connection limit.
-    func place(inNamespace prefix: [UInt8]) -> (any ConnectionPlace)?
+    func permit(inNamespace prefix: [UInt8]) -> (any ConnectionPermit)?
     /// Counts a publication, or returns which quota is used up.
     func publishRefusal(of identity: Identity, inNamespace prefix: [UInt8], at now: Instant) -> PolicyRefusal?
 }
 
 /// Counts one connection against a quota until this object is released.
-package protocol ConnectionPlace: AnyObject, Sendable {}
+package protocol ConnectionPermit: AnyObject, Sendable {}

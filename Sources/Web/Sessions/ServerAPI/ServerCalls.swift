@@ -197,7 +197,7 @@ struct ServerCalls {
             {
                 return Failure(refusal)
             }
-            let place = SchedulePlace(due: cursor.due, serial: cursor.serial)
+            let place = SchedulePosition(due: cursor.due, serial: cursor.serial)
             edge.broker.scheduled(token, room: RoomName(channel), after: place, limit: limit)
         case .unschedule(let channel, let id):
             if let refusal = edge.policy.refusal(of: .publish, in: RoomName(channel), by: identity) {
@@ -208,7 +208,7 @@ struct ServerCalls {
         case .table(let call): return ask(call, by: identity, token)
         case .webhookRetry(let name):
             guard identity.isBackend else { return refuseWithoutKey(identity) }
-            let room = RoomForwarder.letterRoom(of: name)
+            let room = RoomForwarder.deadLetterRoom(of: name)
             guard edge.configuration.deadLetterRooms.contains(room) else {
                 return Failure(ClientError(code: 102, message: "no [[webhook]] has this name"))
             }

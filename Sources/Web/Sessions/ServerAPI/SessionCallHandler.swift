@@ -36,7 +36,7 @@ struct SessionCallHandler {
         self.dispatcher = dispatcher
     }
 
-    func carryOut(_ call: SessionCall) -> EdgeAnswer {
+    func execute(_ call: SessionCall) -> EdgeAnswer {
         let chosen = sessions.all { $0.matches(call.filter) }
         var answer = EdgeAnswer()
         answer.report.matched = chosen.count

@@ -20,7 +20,7 @@ import Testing
     )
 
     private static func restored() throws -> (old: ControlState, new: RestoredCluster) {
-        let table = PlacementTable(epoch: 1, replicas: Array(repeating: old.map(\.id), count: 2))
+        let table = PlacementTable(version: 1, replicas: Array(repeating: old.map(\.id), count: 2))
         let row = ClusterRecords.Change.Row(name: Array("redis-user/ann".utf8), value: [1])
         let commands: [ControlCommand] = [
             .initialize(nodes: old, partitions: 1, keyPartitions: 1, replicationFactor: 3, placement: table),
@@ -48,7 +48,7 @@ import Testing
         let new = cluster.control
         #expect(new.members.map(\.id) == [NodeID(77)] && Self.old.allSatisfy { new.isFormer($0.id) })
         #expect(new.cluster != nil && new.cluster != old.cluster)
-        #expect(new.placement?.replicas == [[NodeID(77)], [NodeID(77)]] && new.placement?.epoch == 2)
+        #expect(new.placement?.replicas == [[NodeID(77)], [NodeID(77)]] && new.placement?.version == 2)
         #expect(new.featureLevel == 3 && new.partitions == 1 && new.replicationFactor == 3)
         #expect(new.records.rows() == old.records.rows() && new.records.revision > old.records.revision)
         let snapshot = cluster.controlSnapshot(after: 9)

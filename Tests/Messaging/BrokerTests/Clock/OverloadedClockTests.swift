@@ -18,7 +18,7 @@ struct OverloadedClockTests {
             wall: Self.epoch + answered,
             echo: .zero + .milliseconds(sent),
             held: .milliseconds(answered - sent),
-            hasRoom: true,
+            hasDiskSpace: true,
             isShortOfMemory: false
         )
         for peer in members.dropFirst() { clock.hear(pulse, from: peer, at: now) }

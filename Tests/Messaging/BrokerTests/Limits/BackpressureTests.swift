@@ -27,7 +27,7 @@ import Testing
             $0.batchBytes = 20_000
             $0.link = LinkLimits(capacity: 64 * 50_000)
         }
-        cluster.tell([1: 4, 2: 4, 3: 4])
+        cluster.notify([1: 4, 2: 4, 3: 4])
         cluster.run(milliseconds: 5000)
         owner = try #require(cluster.owner(of: "a"))
         other = owner % 3 + 1
@@ -233,9 +233,9 @@ import Testing
         }
         let commands = ["SET k w", "DEL k", "FLUSHALL"].map { client.execute($0) }
         run(200, client)
-        #expect(client.published[publish] == .failure(.noRoom))
+        #expect(client.published[publish] == .failure(.diskFull))
         #expect(operations.map { client.published[$0] } == [.success(.removed(1)), .success(.removed(0))])
-        #expect(commands.map(client.reply) == ["noRoom", ":1\r\n", "+OK\r\n"])
+        #expect(commands.map(client.reply) == ["diskFull", ":1\r\n", "+OK\r\n"])
     }
 
     @Test("any shard may use the whole backlog, and the others see it")

@@ -22,7 +22,7 @@ import Testing
     ) throws -> MiniCluster {
         let cluster = try MiniCluster(nodes: nodes, partitions: partitions, adjust: adjust)
         cluster.run(milliseconds: 2000)
-        cluster.tell(Dictionary(uniqueKeysWithValues: (1...nodes).map { ($0, 3) }))
+        cluster.notify(Dictionary(uniqueKeysWithValues: (1...nodes).map { ($0, 3) }))
         cluster.run(milliseconds: 3000)
         for number in 1...nodes { #expect(cluster.broker(number).control.agreed != nil) }
         return cluster
@@ -86,7 +86,7 @@ import Testing
                     partitions: 1,
                     keyPartitions: 0,
                     replicationFactor: 1,
-                    placement: PlacementTable(epoch: 1, replicas: [[NodeID(1)]])
+                    placement: PlacementTable(version: 1, replicas: [[NodeID(1)]])
                 )
             ), state.apply(.agree(settings, weighted: [])),
         ]

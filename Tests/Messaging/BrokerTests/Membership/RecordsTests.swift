@@ -29,7 +29,7 @@ import Testing
 
     @Test("a change is made for one revision, and survives log and snapshot; without changes, old releases can read it")
     func state() throws {
-        let table = PlacementTable(epoch: 1, replicas: [[NodeID(1)]])
+        let table = PlacementTable(version: 1, replicas: [[NodeID(1)]])
         var state = ControlState()
         let begin = ControlCommand.initialize(
             nodes: [ClusterNode(id: NodeID(1), name: "n1")],
@@ -62,7 +62,7 @@ import Testing
         let cluster = try MiniCluster(nodes: 3, partitions: 2)
         cluster.run(milliseconds: 2000)
         #expect(cluster.request(1, .write(change(0, "ann", "on"))) != .accepted, "before feature level 2")
-        cluster.tell([1: 2, 2: 2, 3: 2])
+        cluster.notify([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 2000)
         var expected: [[UInt8]: [UInt8]] = [:]
         for number in 1...3 {

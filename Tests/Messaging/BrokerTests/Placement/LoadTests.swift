@@ -123,7 +123,7 @@ import Testing
     }
 
     private func table(_ rows: [[UInt64]]) -> PlacementTable {
-        PlacementTable(epoch: 1, replicas: rows.map { $0.map { NodeID($0) } })
+        PlacementTable(version: 1, replicas: rows.map { $0.map { NodeID($0) } })
     }
 
     @Test("a move minimizes the load of the busier node, among nodes that have a replica and may lead")
@@ -216,7 +216,7 @@ import Testing
             }
             var before = nodes().map(\.relative).max() ?? 0
             var moves = 0
-            while let move = LoadBalance.move(nodes(), PlacementTable(epoch: 1, replicas: rows)) {
+            while let move = LoadBalance.move(nodes(), PlacementTable(version: 1, replicas: rows)) {
                 let row = Int(move.partition.rawValue)
                 rows[row] = [move.to] + rows[row].filter { $0 != move.to }
                 let after = nodes().map(\.relative).max() ?? 0

@@ -40,7 +40,7 @@ final class PresenceScene {
 
     init(nodes: Int = 3, level: UInt16 = 3, adjust: (inout BrokerSettings) -> Void = { _ in }) throws {
         cluster = try MiniCluster(nodes: nodes, partitions: 2, adjust: adjust)
-        cluster.tell(Dictionary(uniqueKeysWithValues: (1...nodes).map { ($0, level) }))
+        cluster.notify(Dictionary(uniqueKeysWithValues: (1...nodes).map { ($0, level) }))
         cluster.change = { [unowned self] _, message in
             guard case .presence = message else { return }
             var writer = ByteWriter()
@@ -70,7 +70,7 @@ final class PresenceScene {
         case .presenceChanged(let room, let events, let sessions):
             for visitor in sessions.compactMap({ visitors[node]?[$0] }) {
                 #expect(room.description == visitor.room)
-                for event in events { tell(visitor, event) }
+                for event in events { notify(visitor, event) }
             }
         case .presenceAnswered(let token, let result):
             guard let visitor = visitors[node]?[token.session] else { return }
@@ -80,7 +80,7 @@ final class PresenceScene {
         }
     }
 
-    private func tell(_ visitor: Visitor, _ event: PresenceEvent) {
+    private func notify(_ visitor: Visitor, _ event: PresenceEvent) {
         switch event {
         case .joined(let member):
             let isNews = visitor.greeted.insert(member.name).inserted

@@ -16,7 +16,7 @@ import Testing
 
     private static func control(_ replicas: [[Int]]) -> ControlState {
         var state = ControlState()
-        let table = PlacementTable(epoch: 1, replicas: replicas.map { $0.map { NodeID(UInt64($0)) } })
+        let table = PlacementTable(version: 1, replicas: replicas.map { $0.map { NodeID(UInt64($0)) } })
         _ = state.apply(
             .initialize(
                 nodes: nodes,

@@ -29,7 +29,7 @@ import Testing
         broker.onShardMessage(.fromRedis(.publications(room, epoch: 50, messages(1..<3))))
         cluster.settle()
         broker.hub.follow(.paused)
-        #expect(broker.hub.takeDetourWork()?.requests.count == 2, "the registration and its end")
+        #expect(broker.hub.collectTakeoverWork()?.requests.count == 2, "the registration and its end")
         return (cluster, client)
     }
 
@@ -37,7 +37,7 @@ import Testing
         let part = RoomPart(room: room, epoch: epoch, first: offsets.lowerBound, publications: messages(offsets))
         cluster.broker(2).hub.store(part: part.encoded(), of: room, number: 7)
         cluster.run(milliseconds: 20)
-        let outcome = cluster.broker(2).hub.takeDetourWork()?.outcomes.first
+        let outcome = cluster.broker(2).hub.collectTakeoverWork()?.outcomes.first
         #expect(outcome?.result == .success(.appended(Position(epoch: epoch, offset: offsets.upperBound - 1))))
     }
 
@@ -50,7 +50,7 @@ import Testing
         copy(1..<5, into: cluster)
         MiniClient.deliver(cluster, [client])
         #expect(client.published[waiting] == nil && client.received["a"]?.count == 2)
-        #expect(cluster.broker(1).hub.takeDetourWork() == nil)
+        #expect(cluster.broker(1).hub.collectTakeoverWork() == nil)
 
         cluster.broker(1).hub.follow(.cluster)
         cluster.run(milliseconds: 50)
@@ -80,7 +80,7 @@ import Testing
         cluster.settle()
         MiniClient.deliver(cluster, [client])
         #expect(client.published[early] == .failure(.noQuorum))
-        let requests = cluster.broker(1).hub.takeDetourWork()?.requests ?? []
+        let requests = cluster.broker(1).hub.collectTakeoverWork()?.requests ?? []
         guard requests.count == 2, case .register = requests[0], case .publish(_, let token, _, _, _, _) = requests[1]
         else { return _ = Issue.record("\(requests)") }
         #expect(token.command == late)

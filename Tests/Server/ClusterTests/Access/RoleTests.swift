@@ -29,7 +29,9 @@ import Testing
             """
         let configuration = try ClusterConfiguration.load(text: text, path: "r", environment: [:])
         let places = try #require(ConnectionCounts(configuration))
-        let taken = ["ann", "ann", "ann", "bob", "cleo"].map { places.place(of: identity($0, "guest"), insteadOf: nil) }
+        let taken = ["ann", "ann", "ann", "bob", "cleo"].map {
+            places.permit(of: identity($0, "guest"), insteadOf: nil)
+        }
         #expect(taken.map { $0 != nil } == [true, true, false, true, false])
         let rates = try #require(UserRates(configuration))
         let now = Instant(nanoseconds: 1_000_000_000)

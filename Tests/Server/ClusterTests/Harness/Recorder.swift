@@ -71,7 +71,7 @@ final class Recorder: Sendable {
                     room: state.history.rooms.number(of: room),
                     epoch: place.map { state.history.epochs.number(of: String($0.epoch)) } ?? 0,
                     producer: UInt64(process),
-                    producerEpoch: 1,
+                    producerGeneration: 1,
                     sequence: sequence,
                     message: message,
                     offset: place?.offset ?? 0,

@@ -147,9 +147,9 @@ import Testing
             """
         let quotas = try #require(ClusterQuotas(try load(text)))
         let (ann, bob, dan) = (identity("ann", "staff"), identity("bob", "staff"), identity("dan"))
-        let places = [ann, ann, ann, bob, bob, dan, dan].map { quotas.place(of: $0, insteadOf: nil) }
+        let places = [ann, ann, ann, bob, bob, dan, dan].map { quotas.permit(of: $0, insteadOf: nil) }
         #expect(places.map { $0 != nil } == [true, true, false, true, false, true, false])
-        #expect(quotas.place(of: ann, insteadOf: places[0]) != nil)
+        #expect(quotas.permit(of: ann, insteadOf: places[0]) != nil)
         let refusals = [dan, dan, ann, ann, ann].map {
             quotas.publishRefusal(of: $0, inNamespace: Array("a:".utf8), at: .zero)
         }

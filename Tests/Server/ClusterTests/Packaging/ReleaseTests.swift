@@ -16,7 +16,7 @@ extension RealProcesses {
         struct Release: Sendable, CustomTestStringConvertible {
             var version: String
             var orders: UInt64
-            var bootstrap: UInt64
+            var lobby: UInt64
             var spaced: UInt64
             /// The data has the user `ann` of Redis clients.
             var hasUser = false
@@ -30,20 +30,20 @@ extension RealProcesses {
             Release(
                 version: "0.1.0",
                 orders: 0x24ac_5a49_a6bf_4995,
-                bootstrap: 0x675f_33e6_2d81_dda3,
+                lobby: 0x675f_33e6_2d81_dda3,
                 spaced: 0x9cc2_558e_d324_9a7d
             ),
             Release(
                 version: "0.2.0",
                 orders: 0xd048_3aee_b8b7_eee5,
-                bootstrap: 0xc63b_197e_b325_9593,
+                lobby: 0xc63b_197e_b325_9593,
                 spaced: 0xe3c8_3737_f715_5cc1,
                 hasUser: true
             ),
             Release(
                 version: "0.3.0",
                 orders: 0xf341_6605_2a86_ecd7,
-                bootstrap: 0x8e15_0a64_98c1_aa17,
+                lobby: 0x8e15_0a64_98c1_aa17,
                 spaced: 0x689c_f67c_7303_0571,
                 hasUser: true,
                 hasTable: true
@@ -67,7 +67,7 @@ extension RealProcesses {
         }
 
         /// Lays the data directories of a release's three nodes where the cluster's will be. They were written by 200
-        /// publishes to `kept:orders`, 150 to `bootstrap`, 3 to `späti räume` and a dozen key commands; two nodes were
+        /// publishes to `kept:orders`, 150 to `lobby`, 3 to `späti räume` and a dozen key commands; two nodes were
         /// stopped and the third was killed.
         private static func unpack(_ release: String, for cluster: ProcessCluster) throws {
             let data = cluster.directory + "/data"
@@ -95,7 +95,7 @@ extension RealProcesses {
 
         private static func checkRooms(_ client: VencejoClient, _ release: Release) async throws {
             #expect(try await offsets(client, "kept:orders", epoch: release.orders) == Array(1...200))
-            #expect(try await offsets(client, "lobby", epoch: release.bootstrap) == Array(1...150))
+            #expect(try await offsets(client, "lobby", epoch: release.lobby) == Array(1...150))
             let last = try await client.history("späti räume", limit: 1, reverse: true)
             let texts = last.messages.map { String(decoding: $0.data, as: UTF8.self) }
             #expect(texts == [#"{"text": "gr\u00fc\u00dfe 3"}"#])
@@ -145,7 +145,7 @@ extension RealProcesses {
                 }
                 #expect(first == 121, "the consumer had acknowledged 120")
                 let next = try await client.publish("lobby", Array("1".utf8))
-                #expect(next.position == RoomPosition(epoch: release.bootstrap, offset: 151))
+                #expect(next.position == RoomPosition(epoch: release.lobby, offset: 151))
                 await client.close()
                 if release.hasTable {
                     let table = try await cluster.post(1, "/api/map_read_state", #"{"channel":"board:a","limit":9}"#)

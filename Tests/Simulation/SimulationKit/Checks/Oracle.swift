@@ -338,7 +338,7 @@ final class Oracle {
             simulation.planner?.released(messageNumber(publication.body))
         case .changed(let room, let epoch, let publication):
             if let publication { note(publication, in: room, epoch, group, simulation: simulation) }
-        case .roomsEnded(let count): simulation.sometimes.note(.roomEnded, count)
+        case .roomsDeleted(let count): simulation.sometimes.note(.roomEnded, count)
         case .moved: simulation.sometimes.note(.moved)
         case .published, .cursorsMoved: break
         }

@@ -309,7 +309,7 @@ extension Simulation {
                     "  control \(raft.role) t\(raft.term) version \(broker.control.version) members \(members) "
                         + "voters \(raft.membership.voters) outgoing \(raft.membership.outgoing) "
                         + "learners \(raft.membership.learners) commit \(raft.commitIndex) last \(raft.lastIndex) "
-                        + "faulty \(raft.isFaulty), placement \(broker.placement?.epoch ?? 0)"
+                        + "faulty \(raft.isFaulty), placement \(broker.placement?.version ?? 0)"
                 )
             }
             for broker in node.brokers {

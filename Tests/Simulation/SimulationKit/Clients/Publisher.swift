@@ -266,7 +266,7 @@ final class Publisher: Client {
                 room: roomNumber,
                 epoch: position.map { $0.epoch == 0 ? 0 : epochNumber($0.epoch) } ?? 0,
                 producer: producer,
-                producerEpoch: UInt32(message.epoch),
+                producerGeneration: UInt32(message.epoch),
                 sequence: sequence,
                 message: message.number,
                 offset: position?.offset ?? 0,

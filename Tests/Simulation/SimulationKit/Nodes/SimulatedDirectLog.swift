@@ -26,7 +26,7 @@ final class SimulatedDirectLog: DirectLog {
     }
 
     func write(_ entry: Entry, of group: GroupID) -> Bool {
-        guard let store = node.store, store.hasRoom(bytes: entry.data.count + 16, items: 1) else { return false }
+        guard let store = node.store, store.hasSpace(bytes: entry.data.count + 16, items: 1) else { return false }
         do throws(StorageError) {
             try store.append(entry, of: group, hardState: nil)
             try store.sync()

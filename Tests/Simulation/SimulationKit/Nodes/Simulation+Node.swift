@@ -138,7 +138,7 @@ extension Simulation {
         if options.hasTables { TableCheck.configure(&configuration) }
         let actions = RESPActions(
             save: { _, done in done(.done) },
-            process: { ProcessFigures() },
+            process: { ProcessStatistics() },
             persistence: { RESPPersistence(lastSave: 0) },
             digest: { $0 }
         )
@@ -318,7 +318,7 @@ extension Simulation {
                 let box = broker.outbox
                 broker.outbox = Outbox()
                 for event in box.events { note(event, at: node) }
-                for decision in box.decisions { carryOut(decision, at: node) }
+                for decision in box.decisions { execute(decision, at: node) }
                 for request in box.storage { store(request, shard: shard, at: node) }
                 for item in box.peers { send(item.message, from: node, to: item.to) }
                 for (to, message) in box.shards {
@@ -345,7 +345,7 @@ extension Simulation {
         pumpWriter(node)
     }
 
-    private func carryOut(_ decision: BrokerDecision, at node: SimulatedNode) {
+    private func execute(_ decision: BrokerDecision, at node: SimulatedNode) {
         switch decision {
         case .end(let group, let index, let reason):
             fail("node \(node.id), group \(group), entry \(index): \(reason)")
@@ -381,7 +381,7 @@ extension Simulation {
             }
         case .replicaAdded: sometimes.note(.replicaAdded)
         case .replicaRemoved: sometimes.note(.replicaRemoved)
-        case .placementApplied(let epoch, _): if epoch > 1 { sometimes.note(.replaced) }
+        case .placementApplied(let version, _): if version > 1 { sometimes.note(.replaced) }
         case .endsMayBeMissing(let partitions): reportedLosses.formUnion(partitions)
         case .lostOwnership, .controlLeader, .peerSuspected, .peerRecovered, .degraded, .restored, .joinRefused,
             .recovered, .replicaRemains, .partitionHot, .partitionCool, .loadUneven, .loadEven,

@@ -19,7 +19,7 @@ extension Simulation {
         case .runSlowCommand where options.hasLocks:
             // It has a thread of its own, so other jobs do not wait for it.
             let job = SimulatedNode.Job(shard: shard, request: request)
-            schedule(node, .edge(shard: shard) { [unowned self] _ in carryOut(job, node) }, after: LockClient.slowTime)
+            schedule(node, .edge(shard: shard) { [unowned self] _ in execute(job, node) }, after: LockClient.slowTime)
         case .read, .saveSnapshot, .encodeState, .digestState, .decodeState, .runSlowCommand, .installSnapshot,
             .dropLog, .discard:
             node.jobs.append(SimulatedNode.Job(shard: shard, request: request))
@@ -155,7 +155,7 @@ extension Simulation {
         guard let job = node.jobs.popFirst() else { return }
         trace.note(7, now.nanoseconds, UInt64(node.index))
         trace.line(now) { "node \(node.id) job \("\(job.request)".prefix(100))" }
-        carryOut(job, node)
+        execute(job, node)
         if node.jobs.isEmpty {
             node.isWorking = false
         } else {
@@ -163,7 +163,7 @@ extension Simulation {
         }
     }
 
-    private func carryOut(_ job: SimulatedNode.Job, _ node: SimulatedNode) {
+    private func execute(_ job: SimulatedNode.Job, _ node: SimulatedNode) {
         guard let store = node.store else { return }
         let broker = node.brokers[job.shard]
         switch job.request {

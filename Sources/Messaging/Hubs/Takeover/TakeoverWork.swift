@@ -1,7 +1,7 @@
 import Rooms
 
 /// A hub's output during a takeover from Redis, in addition to its `requests` to the relays.
-package struct DetourWork: Sendable {
+package struct TakeoverWork: Sendable {
     /// The requests to send to Redis.
     package var requests: [RoomRequest] = []
     /// The outcomes of `Hub.store`.

@@ -1,10 +1,10 @@
 import Glibc
 import RESPServer
 
-extension ProcessFigures {
+extension ProcessStatistics {
     /// Reads the figures from the system.
-    package static func read() -> ProcessFigures {
-        var figures = ProcessFigures()
+    package static func read() -> ProcessStatistics {
+        var figures = ProcessStatistics()
         var usage = rusage()
         getrusage(__rusage_who_t(RUSAGE_SELF.rawValue), &usage)
         figures.userSeconds = Double(usage.ru_utime.tv_sec) + Double(usage.ru_utime.tv_usec) / 1e6
