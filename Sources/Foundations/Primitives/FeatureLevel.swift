@@ -89,6 +89,8 @@ package enum FeatureLevel {
     @inlinable package static var replayReports: UInt16 { 4 }
     /// Rooms expire in bounded steps.
     @inlinable package static var pacedExpiry: UInt16 { 4 }
+    /// A starting node may open a connection just to ask a peer about itself.
+    @inlinable package static var meshInquiries: UInt16 { 4 }
     /// Nodes exchange their quota usage.
     @inlinable package static var quotas: UInt16 { 4 }
     /// A node of a Redis stream has at most 4,096 entries.

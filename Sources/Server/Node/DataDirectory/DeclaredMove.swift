@@ -29,7 +29,7 @@ package struct DeclaredMove: Sendable {
             throw Refusal(description: "\(directory) is not a data directory: run this on the node's machine")
         }
         guard let record = try storedRecord() else { return false }
-        let verdict = DirectoryVerdict(stored: record, facts: try DirectoryProbe(directory).facts())
+        let verdict = DirectoryVerdict(stored: record, facts: try DirectoryProbe(directory).facts(stored: record))
         switch verdict.move(afterCrash: afterCrash) {
         case .unnecessary: return false
         case .distrusted:

@@ -12,12 +12,15 @@ struct DirectoryProbe {
     /// Returns nil if the directory has no `LOCK` file.
     func lock() throws(FileBirth.Failure) -> FileBirth? { try FileBirth(directory + "/LOCK") }
 
+    /// Examines only the files that can change the verdict, so that an I/O error on another one prevents no start.
+    ///
     /// - Parameter hasLogHoles: known only to a caller that has opened the log.
-    func facts(hasLogHoles: Bool = false) throws(FileBirth.Failure) -> DirectoryFacts {
+    func facts(stored: DirectoryRecord?, hasLogHoles: Bool = false) throws(FileBirth.Failure) -> DirectoryFacts {
         var facts = DirectoryFacts(lock: try lock() ?? FileBirth(), boot: DirectoryProbe.bootID())
-        facts.hasRestoredFile = try FileBirth(restoredFile) != nil
-        facts.isSealBroken = try DirectorySeal(directory).isBroken
         facts.hasLogHoles = hasLogHoles
+        guard let stored else { return facts }
+        facts.hasRestoredFile = try FileBirth(restoredFile) != nil
+        if !facts.lock.differs(from: stored.lock) { facts.isSealBroken = try DirectorySeal(directory).isBroken }
         return facts
     }
 

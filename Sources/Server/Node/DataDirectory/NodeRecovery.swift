@@ -69,7 +69,7 @@ package struct NodeRecovery {
             copies: copies
         )
         if let record = try DirectoryRecord.load(from: store) {
-            let facts = try DirectoryProbe(directory).facts()
+            let facts = try DirectoryProbe(directory).facts(stored: record)
             report.isDoubtful = DirectoryVerdict(stored: record, facts: facts).mayBeOutdated
         }
         self.report = report

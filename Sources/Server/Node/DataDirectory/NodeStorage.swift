@@ -92,7 +92,7 @@ struct NodeStorage: Sendable {
         formation = try Formation.load(from: store, own: name, node: identity.node)
         if let members, !members.nodes.contains(where: { $0.id == identity.node }) { throw NodeError.left(name) }
         let former = members == nil ? nil : try DirectoryRecord.load(from: store)
-        let facts = try DirectoryProbe(setup.own.dataDirectory).facts(hasLogHoles: recovery.hasHoles)
+        let facts = try DirectoryProbe(setup.own.dataDirectory).facts(stored: former, hasLogHoles: recovery.hasHoles)
         let verdict = DirectoryVerdict(stored: former, facts: facts, laxLogs: setup.laxLogs)
         self.verdict = verdict
         let record = verdict.record

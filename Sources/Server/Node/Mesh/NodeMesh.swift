@@ -67,7 +67,8 @@ struct NodeMesh: Sendable {
         await mesh.introduce(search.introduction)
         if let level = storage.members?.featureLevel {
             // Older versions log a warning when they receive an inquiry, so give them time to dial first.
-            try await shard.loop.submit { links.inquire(after: level >= 4 ? .zero : .seconds(2)) }.get()
+            let areExpected = level >= FeatureLevel.meshInquiries
+            try await shard.loop.submit { links.inquire(after: areExpected ? .zero : .seconds(2)) }.get()
         }
         return mesh
     }
