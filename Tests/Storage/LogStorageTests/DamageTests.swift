@@ -271,6 +271,31 @@ struct DamageTests {
         #expect(try store.readAll(group(1)).count == 60)
     }
 
+    @Test("damage in a block whose entries were all replaced loses nothing")
+    func replacedBlock() throws {
+        let disk = SimulatedDisk()
+        var settings = smallSettings()
+        (settings.walFileSize, settings.flushStepBytes) = (256 << 10, 1 << 20)
+        let (store, _) = try openStore(disk, settings: settings)
+        func append(_ indices: ClosedRange<LogIndex>, term: Term) throws {
+            let state = HardState(term: term, vote: NodeID(1), commit: 1)
+            let entries = sampleEntries(group(1), indices, term: term)
+            try store.append([LogItem(group: group(1), hardState: state, entries: entries)])
+            try store.sync()
+        }
+        for first in stride(from: LogIndex(1), to: 8000, by: 500) { try append(first...(first + 499), term: 1) }
+        try store.settle()
+        try append(10...12, term: 2)
+        try store.close()
+        let file = try #require(disk.files.first { $0.hasSuffix(".seg") })
+        disk.tamper(file) { bytes in bytes[bytes.count * 3 / 4] ^= 0x55 }
+
+        let (reopened, recovery) = try openStore(disk, settings: settings, seed: 2)
+        #expect(recovery.replica(1)?.isFaulty == false)
+        let expected = sampleEntries(group(1), 1...9) + sampleEntries(group(1), 10...12, term: 2)
+        #expect(try reopened.readAll(group(1)) == expected)
+    }
+
     @Test("a file of a later version stops the node")
     func laterVersion() throws {
         let disk = try DamageTests.sample()

@@ -500,7 +500,9 @@ struct Recoverer<D: Disk> {
         do throws(FileReadError) {
             let reader = try SegmentReader(disk, path: "\(directory.root)/\(folder)/\(segment.name)")
             var position = segment.blockPosition(of: max(from, segment.first))
-            while position < segment.footer.blocks.count, budget > 0 {
+            // Blocks after the end hold entries that a later leader replaced, so damage there loses nothing.
+            let blocks = segment.footer.blocks
+            while position < blocks.count, blocks[position].first <= segment.end, budget > 0 {
                 for entry in try reader.block(position, of: segment)
                 where entry.index >= from && entry.index <= segment.end {
                     budget -= entry.data.count + 24
