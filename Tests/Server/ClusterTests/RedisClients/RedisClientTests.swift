@@ -78,6 +78,11 @@ extension RealProcesses {
                 let node = cluster.nodes[1]
                 let requests = 2000
                 if isCluster {
+                    // redis-benchmark fails if slots move to a node that had none when it started.
+                    let isBalanced = try await eventually(within: 60) {
+                        try await cluster.status(1).partitions.allSatisfy { $0.owner == $0.replicas.first }
+                    }
+                    #expect(isBalanced)
                     // It asks once who has which slots, of every node.
                     for node in cluster.nodes {
                         let clusterClient = try await RedisSocket.connect(node.respCluster)
