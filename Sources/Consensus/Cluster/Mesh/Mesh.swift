@@ -241,7 +241,7 @@ package final class Mesh: @unchecked Sendable {
     }
 
     /// Sends this node's watermark to the witnesses of all peers, including those that connect later.
-    package func notify(_ watermark: [UInt8]) {
+    package func announce(_ watermark: [UInt8]) {
         guard watermark != ownWatermark else { return }
         ownWatermark = watermark
         for index in peers.indices { peers[index].link?.send(watermark: watermark) }

@@ -6,7 +6,7 @@ import Primitives
 ///
 /// Called on the mesh's loop.
 package protocol MeshWitness: AnyObject {
-    /// A node has announced its watermark (`Mesh.notify`).
+    /// A node has announced its watermark (`Mesh.announce`).
     func hear(_ watermark: [UInt8], from node: NodeID)
     /// The last watermark of a node, or empty if there is none.
     func mark(of node: NodeID) -> [UInt8]

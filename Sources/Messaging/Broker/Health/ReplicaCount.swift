@@ -25,11 +25,11 @@ final class ReplicaCount {
     /// Counts the replicas of all groups that this node leads. Called every `controlInterval`.
     func tick() {
         guard isCounted else { return }
-        notify(context.replicas.all.filter(recount))
+        report(context.replicas.all.filter(recount))
     }
 
     /// This node has begun to serve the partition.
-    func beganToServe(_ replica: Replica) { if isCounted, recount(replica) { notify([replica]) } }
+    func beganToServe(_ replica: Replica) { if isCounted, recount(replica) { report([replica]) } }
 
     /// The link to a node is new, so it knows nothing yet.
     func sendAll(_ node: NodeID) {
@@ -57,7 +57,7 @@ final class ReplicaCount {
         return true
     }
 
-    private func notify(_ replicas: [Replica]) {
+    private func report(_ replicas: [Replica]) {
         if !replicas.isEmpty { context.broadcast(.copies(replicas.compactMap { rows[$0.row] })) }
     }
 

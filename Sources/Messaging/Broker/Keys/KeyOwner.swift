@@ -247,7 +247,7 @@ final class KeyOwner: Owner {
             assertionFailure("the outcome of an entry's only batch comes first")
             return .unknown
         }
-        if effects.count > 1 { notify(Array(effects.dropFirst())) }
+        if effects.count > 1 { report(Array(effects.dropFirst())) }
         return outcome
     }
 
@@ -293,7 +293,7 @@ final class KeyOwner: Owner {
             withKeys(freeGarbage)
             reportChanges(by: entry.data)
         }
-        notify(effects)
+        report(effects)
         serveReads([])
     }
 
@@ -308,7 +308,7 @@ final class KeyOwner: Owner {
         case .ahead(_, let data):
             withKeys(freeGarbage)
             reportChanges(by: data)
-            notify(command.effects)
+            report(command.effects)
         case .read(let read, _): reply(command.outcome, to: read)
         }
     }
@@ -316,14 +316,14 @@ final class KeyOwner: Owner {
     // MARK: Answers
 
     override var answersEarly: Bool { ahead != nil }
-    override func sendResults() { notify(effects) }
+    override func sendResults() { report(effects) }
 
     private func notingFlushes(_ effects: [KeyPartition.Effect]) -> [KeyPartition.Effect] {
         effects.count > 1 && context.control.featureLevel >= FeatureLevel.scriptAudit
             ? ScriptNote.notingFlushes(effects) : effects
     }
 
-    private func notify(_ effects: [KeyPartition.Effect]) {
+    private func report(_ effects: [KeyPartition.Effect]) {
         isExpiring = false
         send(publisher.publish(notingFlushes(effects)))
     }

@@ -76,10 +76,10 @@ final class SnapshotReceiver {
             transfer!.entries.append(entry)
         }
         if transfer!.isComplete { return installWhenIdle() }
-        notify(node, index: chunk.descriptor.index, received: transfer!.received)
+        reportProgress(node, index: chunk.descriptor.index, received: transfer!.received)
     }
 
-    private func notify(_ node: NodeID, index: LogIndex, received: UInt64) {
+    private func reportProgress(_ node: NodeID, index: LogIndex, received: UInt64) {
         context.send(.snapshotProgress(replica.group, index: index, received: received), to: node)
     }
 
@@ -89,7 +89,7 @@ final class SnapshotReceiver {
         if !replica.isFaulty, !replica.raft.prepareSnapshot(transfer.descriptor) {
             // The log has caught up in the meantime.
             self.transfer = nil
-            return notify(transfer.from, index: transfer.descriptor.index, received: .max)
+            return reportProgress(transfer.from, index: transfer.descriptor.index, received: .max)
         }
         isInstalling = true
         context.outbox.storage.append(
@@ -123,7 +123,7 @@ final class SnapshotReceiver {
         guard let transfer, transfer.descriptor.index == index, isInstalling else { return nil }
         self.transfer = nil
         isInstalling = false
-        notify(transfer.from, index: index, received: .max)
+        reportProgress(transfer.from, index: index, received: .max)
         return transfer
     }
 

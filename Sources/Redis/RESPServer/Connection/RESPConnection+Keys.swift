@@ -130,7 +130,7 @@ extension RESPConnection {
         if let query = pipeline.query { return queryAnswered(query, request, result) }
         guard pipeline.answerBatch(request, result) else { return }
         while let outcome = pipeline.nextOutcome(&shard.budget) {
-            let isAnswered = execute(outcome)
+            let isAnswered = handle(outcome)
             releaseInvalidations()
             guard isAnswered else { return }
         }
@@ -140,7 +140,7 @@ extension RESPConnection {
 
     /// Returns false if the connection is closed or waits for a key, or if a transaction's next step has taken over.
     @inline(__always)
-    private func execute(_ outcome: CommandPipeline.BatchOutcome) -> Bool {
+    private func handle(_ outcome: CommandPipeline.BatchOutcome) -> Bool {
         switch outcome {
         case .reply(let batch, let replies):
             answer(batch, with: replies)
@@ -152,7 +152,7 @@ extension RESPConnection {
             transactionAnswered(queue, withoutNotes(replies), since: batch.started)
         case .block(let replies):
             emit(replies)
-            if let served = pipeline.takeServed() { execute(served) } else { finishIfEnded() }
+            if let served = pipeline.takeServed() { handle(served) } else { finishIfEnded() }
         case .close: closeInDoubt()
         }
         return false
@@ -232,10 +232,10 @@ extension RESPConnection {
 
     func served(_ ticket: UInt64, _ reply: [UInt8]?) {
         pipeline.serve(ticket: ticket, reply)
-        if let served = pipeline.takeServed() { execute(served) }
+        if let served = pipeline.takeServed() { handle(served) }
     }
 
-    private func execute(_ served: CommandPipeline.Served) {
+    private func handle(_ served: CommandPipeline.Served) {
         guard case .reply(let reply, let row, let ticket) = served else { return closeInDoubt() }
         shard.endTicket(ticket)
         shard.metrics.count(row, microseconds: 0, reply: reply)

@@ -131,7 +131,7 @@ final class NodeWatermarks: Sendable {
         shard.atEveryTick { [self] now, _ in
             guard now >= due else { return }
             due = now + DiskWatermark.interval
-            mesh?.links.notify(own.encoded)
+            mesh?.links.announce(own.encoded)
             save(at: now)
         }
     }
