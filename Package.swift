@@ -1,7 +1,7 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-// The manifest draws the architecture: `pure` targets know no NIO, no Foundation, no clock and no randomness, and
+// The manifest reflects the architecture: `pure` targets use no NIO, no Foundation, no clock and no randomness, and
 // `shell` targets give a core its sockets, disks and clock. `TidyTests` checks the import rules.
 
 let warningsAsErrors = Context.environment["VENCEJO_WARNINGS_AS_ERRORS"] != nil
@@ -24,19 +24,19 @@ let common: [SwiftSetting] =
     // Exclusivity is checked in debug builds, where the tests run; in release it costs 2 to 3 % of a publish.
     // Optimizing across modules saves a fifth of the time of GET and XADD.
     + unsafe(["-enforce-exclusivity=unchecked", "-cross-module-optimization"], .release)
-    // Lets the linker drop the functions that nobody calls, and keep one of those that have the same machine code.
+    // Lets the linker drop unused functions and fold identical ones.
     + unsafe(["-Xfrontend", "-function-sections", "-Xfrontend", "-internalize-at-link"], .release)
     + (warningsAsErrors ? [.treatAllWarnings(as: .error)] : [])
 
-// The program that is shipped needs no Swift on its machine, and calls into the language's runtime directly, which
-// saves a little of the time of each command.
+// The shipped binary needs no Swift installation, and calls the runtime directly, which makes each command slightly
+// faster.
 let withRuntime = unsafe(["-static-stdlib"], .release)
 
-// Debug builds compile in two thirds of the time of a release build, and again in seconds after a change. Their cores
-// are several times slower, which a few clients do not notice, but the tests do: they compute for most of their time.
-// With VENCEJO_OPTIMIZES, debug builds optimize the cores, and keep their assertions. Not for the thread sanitizer,
-// which does not see how the language's runtime counts references: once reads of an array are inlined, it takes its
-// copies for races.
+// Debug builds compile in two thirds of the time of a release build, and rebuild in seconds after a change. Their cores
+// are several times slower, which a few clients do not notice, but the tests do: they are mostly CPU-bound. With
+// VENCEJO_OPTIMIZES, debug builds optimize the cores, and keep their assertions. Not for the thread sanitizer, which
+// does not see the Swift runtime's reference counting: once reads of an array are inlined, it reports its copies as
+// races.
 let isSanitized = Context.environment["VENCEJO_SANITIZED"] != nil
 let optimizedInDebug =
     isSanitized
@@ -62,8 +62,8 @@ func shell(_ name: String, _ dependencies: [Target.Dependency], _ more: [SwiftSe
     .target(name: name, dependencies: dependencies, swiftSettings: common + more)
 }
 
-// Whoever runs all tests compiles each suite in one piece. That is quicker, because the compiler then
-// expands the macros of the tests once instead of twice. After a change of one file, it takes longer.
+// A full test run compiles each suite as a whole module. That is faster, because test macros are expanded once instead
+// of twice, but it slows down incremental builds.
 let inOnePiece =
     optimized.isEmpty
     ? [] : unsafe(["-whole-module-optimization", "-num-threads", "2", "-no-emit-module-separately-wmo"], .debug)
@@ -223,7 +223,7 @@ targets += folder(
         pure("Lua", ["Primitives"], optimizedInDebug),
         pure("Keys", ["Primitives", "RESP", "Lua"]),
         pure("RedisImport", ["Primitives", "RESP", "Keys"], []),
-        // Pure but for the lock around what a node's shards share.
+        // Pure except for the lock around what a node's shards share.
         shell(
             "RESPServer",
             ["FanOut", "Locks", "Primitives", "ClientProtocol", "RESP", "Keys", "Hubs", "Rooms", collections],
@@ -353,7 +353,7 @@ targets += folder(
 targets += folder(
     "Server",
     [
-        // Runs once, at the start. Its table of settings would take the optimizer a minute.
+        // Runs once, at startup. Its list of settings would take the optimizer a minute.
         shell(
             "ClusterConfiguration",
             ["Primitives", "RESP", "SWIM", "TOML", "WebSocket"],
@@ -399,11 +399,11 @@ targets += folder(
                 nioCore, nioPosix, logging,
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
-            // What works for long is in other modules. The declarations of options and arguments would take the
-            // optimizer as long as a whole protocol.
+            // The heavy work happens in other modules. Optimizing the option and argument declarations would take as
+            // long as a whole protocol.
             swiftSettings: common + withRuntime + unoptimized,
-            // Nobody loads symbols from the program: without their names it is 2.4 MB smaller. Functions with the same
-            // machine code are linked once, which saves another 0.5 MB.
+            // Nothing loads symbols from the binary, and omitting their names saves 2.4 MB. Folding identical functions
+            // saves another 0.5 MB.
             linkerSettings: isDependency
                 ? []
                 : [
@@ -532,7 +532,8 @@ for target in package.targets where target.name == "Node" {
     }
 }
 
-// Only these suites and what they need: "MeshTests,GatewayTests" for .ci/thread-sanitizer, which builds all of it anew.
+// Restricts the package to these suites and their dependencies, such as "MeshTests,GatewayTests". Used by
+// .ci/thread-sanitizer, which has to rebuild everything.
 if let suites = Context.environment["VENCEJO_SUITES"] {
     var needed = Set(suites.split(separator: ",").map(String.init))
     var waiting = Array(needed)

@@ -1,7 +1,7 @@
-// Loaded into the tests under the thread sanitizer. Swift's runtime is not built with the sanitizer, and where a
-// continuation is resumed before its task has come to wait for it, the task goes on without an order that the sanitizer
-// sees: each value that was handed over looks like a race. Here the one that resumes releases, the one that waits acquires.
-// (What the runtime does: swift_continuation_await and the resume functions of stdlib/public/Concurrency/Task.cpp.)
+// Preloaded into the tests under the thread sanitizer. Swift's runtime is not instrumented, so when a continuation is
+// resumed before its task awaits it, the sanitizer sees no happens-before edge and reports every value passed as a
+// race. These wrappers add the edge: resuming releases, and awaiting acquires. See swift_continuation_await and the
+// resume functions in stdlib/public/Concurrency/Task.cpp.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <stdio.h>
@@ -28,11 +28,11 @@ __attribute__((constructor)) static void find(void) {
     acquire = dlsym(RTLD_DEFAULT, "__tsan_acquire");
     release = dlsym(RTLD_DEFAULT, "__tsan_release");
     if (current_task && await && resume && throwing_resume && throwing_resume_with_error) return;
-    fputs("continuations.c: the runtime's functions have other names now\n", stderr);
+    fputs("continuations.c: the runtime's functions have been renamed\n", stderr);
     abort();
 }
 
-// A task waits for one continuation at a time, and is what the functions that resume are called with.
+// A task awaits one continuation at a time, and the resume functions receive the task as their argument.
 SWIFT_ASYNC void swift_continuation_await(void *context) {
     acquire(current_task());
     __attribute__((musttail)) return await(context);

@@ -11,7 +11,7 @@ apt_get() {
     "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300 "$@" </dev/null >/dev/null
 }
 
-# Installs those of the named packages that are missing.
+# Installs whichever of the named packages are missing.
 install_packages() {
     local package missing=()
     for package; do
@@ -20,13 +20,13 @@ install_packages() {
     ((${#missing[@]} > 0)) || return 0
     echo "installing ${missing[*]}"
     if [[ -z ${has_package_lists:-} ]]; then
-        apt_get update || echo "apt-get update failed; using the package lists that are here" >&2
+        apt_get update || echo "apt-get update failed; using the existing package lists" >&2
         has_package_lists=1
     fi
     apt_get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "${missing[@]}"
 }
 
-# The same, but a package that cannot be installed does not keep the others out.
+# The same, but a package that cannot be installed does not block the others.
 try_packages() {
     local package
     install_packages "$@" && return

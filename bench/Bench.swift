@@ -8,10 +8,10 @@ import Glibc
 struct Bench: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "bench",
-        abstract: "Measures Vencejo, and a Redis server beside it, under the same load.",
+        abstract: "Measures Vencejo and a Redis server under the same load.",
         discussion: """
             Every subcommand starts the servers it measures on free loopback ports and kills them at the end. The exit \
-            code is 1 when a threshold is broken or anything was lost, duplicated or reordered.
+            code is 1 when a threshold is violated or anything was lost, duplicated or reordered.
             """,
         subcommands: [
             Fanout.self, Encodings.self, Propagation.self, Publish.self, Failover.self, Faults.self, Idle.self,
@@ -24,7 +24,7 @@ struct Bench: ParsableCommand {
 
 /// The options for the servers under test.
 struct ServerOptions: ParsableArguments {
-    @Option(help: "The vencejo program; by default the one beside this program.")
+    @Option(help: "The vencejo binary; by default the one next to this program.")
     var vencejo: String?
     @Option(help: "The redis-server program.")
     var redisServer = "redis-server"
@@ -32,11 +32,11 @@ struct ServerOptions: ParsableArguments {
     var noRedis = false
     @Flag(help: "Keep the servers' configuration, data and logs.")
     var keep = false
-    @Option(help: "Milliseconds that each sync of a server to its disk takes longer. Needs a C compiler.")
+    @Option(help: "Milliseconds added to each disk sync of a server. Needs a C compiler.")
     var syncDelay = 0.0
 
     func validate() throws {
-        guard (0...1000).contains(syncDelay) else { throw ValidationError("--sync-delay is 0 to 1000 ms") }
+        guard (0...1000).contains(syncDelay) else { throw ValidationError("--sync-delay must be 0 to 1000 ms") }
     }
 
     func makeWorkspace() throws -> Workspace {
@@ -59,7 +59,7 @@ struct ServerOptions: ParsableArguments {
     /// Returns the path of the vencejo program. Throws if there is none.
     func findVencejo() throws -> String {
         guard let binary = VencejoCluster.findBinary(vencejo) else {
-            throw BenchError("no vencejo program\(vencejo.map { " at \($0)" } ?? " beside this one")")
+            throw BenchError("no vencejo binary\(vencejo.map { " at \($0)" } ?? " next to this one")")
         }
         return binary
     }
@@ -89,7 +89,7 @@ struct OutputOptions: ParsableArguments {
         }
     }
 
-    /// Checks the thresholds, writes the report, and exits with code 1 if something is broken.
+    /// Checks the thresholds, writes the report, and exits with code 1 if a check fails.
     func finish(_ report: BenchmarkReport, _ thresholds: Thresholds) throws {
         var report = report
         report.breaches += thresholds.breaches(of: report.measurements)

@@ -1,21 +1,22 @@
 import ArgumentParser
 
-/// The option for a second program, which takes turns with the one under test. Only rounds that follow each other
-/// within a second or two are comparable: the speed of a shared machine drifts by more than a change is worth.
+/// The option for a baseline binary, which takes turns with the one under test. Only rounds that follow each other
+/// within a second or two are comparable: the speed of a shared machine drifts by more than the effect of a typical
+/// change.
 struct BesideOptions: ParsableArguments {
-    @Option(help: "Another vencejo program, such as the last release's, to be measured in the same rounds.")
+    @Option(help: "A baseline vencejo binary, such as the last release, to measure in the same rounds.")
     var beside: String?
 
-    /// Returns the program under test, and then the other one if there is one.
+    /// Returns the binary under test, followed by the baseline if there is one.
     func programs(_ servers: ServerOptions) throws -> [Program] {
         let own = Program(binary: try servers.findVencejo(), isBeside: false)
         guard let beside else { return [own] }
-        guard let other = findExecutable(beside) else { throw BenchError("no vencejo program at \(beside)") }
+        guard let other = findExecutable(beside) else { throw BenchError("no vencejo binary at \(beside)") }
         return [own, Program(binary: other, isBeside: true)]
     }
 }
 
-/// A vencejo program that is measured.
+/// A vencejo binary that is measured.
 struct Program {
     var binary: String
     var isBeside: Bool
@@ -28,11 +29,11 @@ struct Program {
 }
 
 extension Collection {
-    /// Returns the indices in the order in which they take turns: nobody is always the one behind the other.
+    /// Returns the indices in running order, which varies so that neither binary always runs second.
     func turns(in round: Int) -> [Index] { round % 2 == 0 ? Array(indices) : indices.reversed() }
 }
 
-/// The table that compares the program under test with the one beside it.
+/// The table that compares the binary under test with the baseline.
 struct BesideTable {
     private var rows: [[String]] = []
 

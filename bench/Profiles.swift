@@ -56,7 +56,7 @@ struct Profile {
         ),
         Profile(
             name: "sticky vs not",
-            answers: "resuming at the node that a client was at, and at another",
+            answers: "resuming at a client's previous node, and at another",
             commands: [["scale"]]
         ),
         Profile(
@@ -94,8 +94,8 @@ struct List: ParsableCommand {
                     "latency by node, and how far the nodes are apart",
                 ],
                 [
-                    "admission", "clients with good and with forged tokens",
-                    "CPU for refusing, compared with letting in",
+                    "admission", "clients with valid and forged tokens",
+                    "CPU for refusing, compared with admitting",
                 ],
                 ["backup", "publishes on 3 nodes while they are backed up", "latency, compared with the time before"],
                 ["publish", "quorum publishes on 3 nodes", "acknowledgements/s, latency, nothing acknowledged lost"],
@@ -109,7 +109,7 @@ struct List: ParsableCommand {
                 ],
                 ["idle", "N idle connections, then a burst to each", "memory per connection, before and after"],
                 [
-                    "redis commands", "Redis commands and Pub/Sub at one node's shim",
+                    "redis commands", "Redis commands and Pub/Sub at one node's Redis listener",
                     "rate and CPU each, beside redis-server",
                 ],
                 ["redis replicated", "Redis commands on 3 nodes", "p50 and rate, beside a master with two replicas"],
@@ -125,13 +125,13 @@ struct List: ParsableCommand {
                     "hot", "all rooms with traffic at one owner of three, auto_balance on",
                     "latency before and after leaderships moved",
                 ],
-                ["rooms", "one message to each of 5 million rooms", "memory and disk stay as they are"],
+                ["rooms", "one message to each of 5 million rooms", "memory and disk stay flat"],
                 ["presence", "10,000 members join one room on 3 nodes", "time to join, to count and to list; memory"],
                 ["table", "a keyed room of 100,000 keys", "time to subscribe, changes/s, memory beside a Redis hash"],
-                ["schedule", "100,000 scheduled messages, kill -9 of nodes", "lateness, nothing lost or doubled"],
+                ["schedule", "100,000 scheduled messages, kill -9 of nodes", "lateness, nothing lost or duplicated"],
                 [
                     "compare", "fan-out, quorum publish, resume storm, kills",
-                    "cluster mode, redis mode and Redis beside each other",
+                    "cluster mode, redis mode and Redis side by side",
                 ],
             ]
         )

@@ -1,6 +1,6 @@
 import ArgumentParser
 
-/// Limits for the figures of a report. If one is broken, the exit code is 1. Nil means no limit.
+/// Limits for the figures of a report. If one is violated, the exit code is 1. Nil means no limit.
 struct Thresholds: Equatable {
     var maxCPURatio: Double?
     var minRate: Double?
@@ -8,10 +8,10 @@ struct Thresholds: Equatable {
     var maxSilenceMilliseconds: Double?
     var maxBytesPerConnection: Double?
 
-    /// Returns a description of each broken limit.
+    /// Returns a description of each violated limit.
     ///
-    /// Losses, duplicates and reordering always count. A limit for which nothing was measured counts as broken, too, so
-    /// that a check cannot pass without a measurement.
+    /// Losses, duplicates and reordering always count. A limit for which nothing was measured counts as violated, too,
+    /// so that a check cannot pass without a measurement.
     func breaches(of measurements: [Measurement]) -> [String] {
         let ours = measurements.filter { !$0.isPeer }
         var breaches: [String] = []
@@ -51,7 +51,7 @@ struct Thresholds: Equatable {
 struct ThresholdOptions: ParsableArguments {
     @Option(help: "Fail when our processor time per operation exceeds Redis's by this factor.")
     var maxCpuRatio: Double?
-    @Option(help: "Fail when fewer operations a second succeed.")
+    @Option(help: "Fail when fewer operations per second succeed.")
     var minRate: Double?
     @Option(name: .customLong("max-p99-ms"), help: "Fail when the 99th percentile of latency is above this.")
     var maxP99Milliseconds: Double?

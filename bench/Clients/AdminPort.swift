@@ -2,7 +2,7 @@ import Foundation
 import Glibc
 import Primitives
 
-/// Requests to a node's admin port. Only this type knows the format of the answers.
+/// Requests to a node's admin port. Only this type knows the format of the responses.
 enum AdminPort {
     static func isReady(_ node: ClusterFile.Node) -> Bool { get("/health/ready", node)?.status == 200 }
 

@@ -10,7 +10,7 @@ final class Connection {
     }
 
     let descriptor: Int32
-    /// The index in the loop's table.
+    /// The index in the loop's list of connections.
     let token: Int
     /// The benchmark's own number for this connection.
     var tag: Int

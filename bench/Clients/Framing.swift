@@ -41,7 +41,7 @@ struct Cut {
         }
         guard let last = line.lastIndex(of: UInt8(ascii: " ")),
             let size = Int(String(decoding: line[(last + 1)...], as: UTF8.self))
-        else { throw BenchError("not a message of NATS") }
+        else { throw BenchError("not a NATS message") }
         let start = lineEnd + 2
         guard bytes.count >= start + size + 2 else { return nil }
         return Cut(opcode: 1, payload: start..<(start + size), length: start + size + 2)

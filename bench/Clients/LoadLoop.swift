@@ -69,14 +69,14 @@ final class LoadLoop {
         return connection
     }
 
-    /// Opens a Redis connection, which is usable at once.
+    /// Opens a Redis connection, which is usable immediately.
     func openRedis(port: UInt16, tag: Int, source: UInt8 = 1) throws -> Connection {
         let connection = try add(try connectNonBlocking(port: port, source: source), tag: tag, framing: .resp)
         connection.state = .ready
         return connection
     }
 
-    /// Opens a NATS connection, which is usable at once.
+    /// Opens a NATS connection, which is usable immediately.
     func openNATS(port: UInt16, tag: Int) throws -> Connection {
         let connection = try add(try connectNonBlocking(port: port), tag: tag, framing: .nats)
         connection.state = .ready
@@ -191,7 +191,7 @@ final class LoadLoop {
         flush()
     }
 
-    /// Runs turns until `condition` is true. Returns false if `seconds` have passed before.
+    /// Runs turns until `condition` is true. Returns false if `seconds` pass first.
     func turn(seconds: Double, until condition: () -> Bool) -> Bool {
         let deadline = Clock.now() + UInt64(seconds * 1e9)
         while !condition() {

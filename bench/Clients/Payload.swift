@@ -51,7 +51,7 @@ enum Payload {
         out.removeLast(out.count - end)
     }
 
-    /// Returns the next message number at or after `position`, and moves `position` behind it. Returns nil if there is
+    /// Returns the next message number at or after `position`, and moves `position` past it. Returns nil if there is
     /// none.
     @inline(__always)
     static func next(in bytes: UnsafeRawBufferPointer, _ position: inout Int) -> UInt64? {

@@ -22,7 +22,7 @@ struct RoomPublisher {
     /// Messages that have not been sent yet, oldest first.
     private var waiting: [UInt64] = []
     private var waitingHead = 0
-    /// Messages to repeat, with the earliest time for each.
+    /// Messages to retry, with the earliest time for each.
     private var again: [(message: UInt64, at: UInt64)] = []
     private var sent: [Sent] = []
     private var epochCache = EpochCache()
@@ -50,7 +50,7 @@ struct RoomPublisher {
         }
     }
 
-    /// Connects, and sends new and repeated messages as far as the window allows.
+    /// Connects, and sends new messages and retries as far as the window allows.
     mutating func pump(_ now: UInt64, _ load: FailoverLoad) {
         guard let connection else {
             guard now >= reconnectAt else { return }
@@ -117,8 +117,7 @@ struct RoomPublisher {
             lastAcknowledged = now
             (pause, resumeAt) = (0, 0)
         case .temporary, .refused:
-            // Both are repeated. An earlier attempt may have taken effect, and the idempotency key prevents a
-            // duplicate.
+            // Both are retried. An earlier attempt may have taken effect, and the idempotency key prevents a duplicate.
             again.append((message, now))
             // All refusals of one window count as one.
             guard now >= resumeAt else { return }

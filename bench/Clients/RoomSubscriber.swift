@@ -76,8 +76,8 @@ struct RoomSubscriber {
         isReloading = false
         epoch = page.epoch.isEmpty ? 0 : load.epochs.number(of: page.epoch)
         if let position, !isRecovered, position.epoch != page.epoch, let connection {
-            // Redis has lost messages that this subscriber has seen. Others may have been stored since, so it reads
-            // the room again, as the server asks of it.
+            // Redis has lost messages that this subscriber has seen. Others may have been stored since, so it reads the
+            // room again, as the server requests.
             self.position = (page.epoch, 0)
             isReloading = true
             load.unsubscribe(connection, room)

@@ -12,31 +12,31 @@ struct Compare: ParsableCommand {
             """
     )
 
-    @Flag(help: "Less of everything: two to three minutes.")
+    @Flag(help: "A smaller run of two to three minutes.")
     var quick = false
     @Option(help: "Workloads separated by commas: \(CompareWorkload.allCases.map(\.rawValue).joined(separator: ", ")).")
     var workloads = CompareWorkload.allCases.map(\.rawValue).joined(separator: ",")
     @Option(help: "Rounds of each load.")
     var rounds: Int?
-    @Option(help: "Seconds of a round.")
+    @Option(help: "Seconds per round.")
     var seconds: Double?
     @Option(help: "Subscribers of the fan-out.")
     var subscribers: Int?
-    @Option(help: "Publishing connections of the guaranteed load, each with 48 publishes without an answer.")
+    @Option(help: "Publishing connections of the guaranteed load, each with 48 publishes in flight.")
     var publishers: Int?
     @Option(help: "Clients of the resume storm.")
     var clients: Int?
     @Option(help: "Owners killed.")
     var kills: Int?
-    @Option(help: "Redis masters killed.")
+    @Option(help: "Number of Redis masters to kill.")
     var redisKills: Int?
-    @Option(help: "Bytes of a message.")
+    @Option(help: "Message size in bytes.")
     var size = 128
     @Option(
         help: "When redis mode's Redis syncs: everysec, its default, or always, as cluster mode does before it answers."
     )
     var redisFsync = RedisFsync.everysec
-    @Flag(help: "In the resume storm clients return to the node that they were at; otherwise to the next one.")
+    @Flag(help: "In the resume storm clients return to their previous node instead of the next one.")
     var sticky = false
     @OptionGroup var servers: ServerOptions
     @OptionGroup var output: OutputOptions

@@ -29,7 +29,7 @@ enum CompareWorkload: String, CaseIterable {
 
     /// Returns why a target cannot run this workload, or nil if it can.
     func isImpossible(_ target: CompareTarget) -> String? {
-        if target.isOther, self != .fanOut { return "its fan-out alone is measured" }
+        if target.isOther, self != .fanOut { return "only its fan-out is measured" }
         return self == .guaranteed && target == .redis ? "Pub/Sub keeps nothing: there is nothing to acknowledge" : nil
     }
 }
@@ -79,8 +79,8 @@ struct CompareSize: Equatable {
     )
 }
 
-/// The order of the runs. Targets alternate within each round, and each round starts with another target. A temporary
-/// slowdown of the machine or the place in the order therefore does not favour one of them.
+/// The order of the runs. Targets alternate within each round, and each round starts with a different target. A
+/// temporary slowdown of the machine or the position in the order therefore does not favour one of them.
 struct CompareSchedule: Equatable {
     struct Step: Equatable {
         var workload: CompareWorkload

@@ -84,7 +84,7 @@ struct CompareSummary {
             let reason =
                 workload.isImpossible(target) ?? missing[target] ?? results.failure(workload, source)
             if reason == nil, let made = line(scenario, target) { return made }
-            return .notRun(scenario: scenario, target: target.label, because: reason ?? "no round of it")
+            return .notRun(scenario: scenario, target: target.label, because: reason ?? "no round was run")
         }
     }
 

@@ -13,7 +13,7 @@ struct Deployment {
     var ports: [UInt16]
     var wire: Wire
     var servers: [ServerProcess]
-    /// Each client is another user.
+    /// Each client is a different user.
     var namesUsers = false
 
     init(ports: [UInt16], wire: Wire, servers: [ServerProcess]) {

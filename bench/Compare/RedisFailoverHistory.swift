@@ -6,10 +6,10 @@ import HistoryChecker
 /// can be checked as one: what was acknowledged in the old one must be at the same offset in the new one.
 ///
 /// Redis shows messages to readers before a replica has them. Example: subscribers have seen message 7 at offset 51,
-/// the replica that takes over ends at 50, and message 9 gets offset 51. Nobody had promised to keep message 7, and its
+/// the replica that takes over ends at 50, and message 9 gets offset 51. Message 7 was never acknowledged, so its
 /// publisher sends it again. The subscriber is told that it has seen a lost message, and reads the room again.
 enum RedisFailoverHistory {
-    /// Makes one epoch of all. Returns the number of receipts that Redis has taken back, which are removed.
+    /// Merges all epochs into one. Returns the number of receipts that Redis has taken back, which are removed.
     static func join(_ history: inout History, _ logs: inout FinalLogs) -> Int {
         var final: [UInt32: (log: ReplicaLog, messages: [UInt64: UInt64])] = [:]
         for log in logs.logs where final[log.room] == nil {

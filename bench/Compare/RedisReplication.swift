@@ -30,7 +30,7 @@ final class RedisReplication {
         }
     }
 
-    /// The Sentinels' settings: quorum 2, down after 5 s, one replica copies at a time, failover timeout 10 s.
+    /// The Sentinels' settings: quorum 2, down after 5 s, one replica syncs at a time, failover timeout 10 s.
     static func sentinelFile(port: UInt16, master: UInt16, directory: String) -> String {
         """
         port \(port)
@@ -92,7 +92,7 @@ final class RedisReplication {
             if missing.isEmpty { return }
             Clock.sleep(milliseconds: 100)
         }
-        throw BenchError("Redis and its Sentinels are not whole after \(format(seconds)) s: \(missing)")
+        throw BenchError("Redis and its Sentinels are not ready after \(format(seconds)) s: \(missing)")
     }
 
     private func illness() -> String {

@@ -159,7 +159,7 @@ final class ResumeStorm {
         loop.close(publisher)
     }
 
-    // MARK: Answers
+    // MARK: Replies
 
     private func receive(_ connection: Connection, _ payload: UnsafeRawBufferPointer) {
         if connection.tag < 0 {

@@ -8,23 +8,23 @@ struct Failover: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Kills owners under open-loop load; reports silences and checks that nothing acknowledged is lost.",
         discussion: """
-            Every room has a publisher that sends on schedule whether or not it is answered, repeats what was not \
+            Every room has a publisher that sends on schedule whether or not it is answered, retries what was not \
             answered with the same idempotency key, and moves to another node when its own is gone; and a subscriber \
             that resumes. A silence is the time between two acknowledgements of a room.
             """
     )
 
-    @Option(help: "Nodes of the cluster.")
+    @Option(help: "Number of nodes.")
     var nodes = 3
-    @Option(help: "How often a node is killed.")
+    @Option(help: "Number of kills.")
     var kills = 10
     @Option(help: "Rooms, each with a publisher and a subscriber.")
     var rooms = 32
     @Option(name: .customLong("interval-ms"), help: "Milliseconds between two messages of a room.")
     var interval = 10.0
-    @Option(help: "Bytes of a message.")
+    @Option(help: "Message size in bytes.")
     var size = 128
-    @Option(help: "Seconds of calm before each kill.")
+    @Option(help: "Seconds of steady load before each kill.")
     var settle = 2.0
     @Option(help: "Seconds between a kill and the restart.")
     var restartAfter = 2.0

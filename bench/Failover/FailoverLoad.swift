@@ -56,7 +56,7 @@ final class FailoverLoad {
 
     /// The maximum number of unanswered publishes on a connection. Below the server's default limit of 64.
     static let window = 48
-    /// The time after which an unanswered publish is repeated.
+    /// The time after which an unanswered publish is retried.
     static let answerTimeout: UInt64 = 2_000_000_000
     /// The time after which a connection that is not ready is replaced by a new one.
     static let openTimeout: UInt64 = 1_000_000_000

@@ -18,7 +18,7 @@ struct FailoverSchedule {
     var settle: Double
     var restartAfter: Double
     /// The time that a restarted node has to become ready, in seconds.
-    var patience = 60.0
+    var timeout = 60.0
 
     /// Kills the owners of the rooms, one after the other.
     func run(_ load: FailoverLoad, _ cluster: VencejoCluster) throws -> [Fault] {
@@ -58,8 +58,8 @@ struct FailoverSchedule {
         load.run(seconds: restartAfter) { false }
         try cluster.servers[victim].start()
         fault.restarted = Clock.instant()
-        let probe = ReadinessProbe(cluster.file.nodes[victim], patience: patience)
-        load.run(seconds: patience) { probe.isReady }
+        let probe = ReadinessProbe(cluster.file.nodes[victim], timeout: timeout)
+        load.run(seconds: timeout) { probe.isReady }
         if probe.isReady { fault.ready = Clock.instant() }
         return fault
     }
@@ -82,8 +82,8 @@ struct FailoverSchedule {
 final class ReadinessProbe: Sendable {
     private let state = Atomic<Bool>(false)
 
-    init(_ node: ClusterFile.Node, patience: Double) {
-        let deadline = Clock.now() + UInt64(patience * 1e9)
+    init(_ node: ClusterFile.Node, timeout: Double) {
+        let deadline = Clock.now() + UInt64(timeout * 1e9)
         Thread.detachNewThread { [self] in
             while Clock.now() < deadline {
                 if AdminPort.isReady(node) {

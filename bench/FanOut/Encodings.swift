@@ -6,18 +6,18 @@ struct Encodings: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Compares JSON, Protobuf and compressed frames: bytes and processor time of a delivery.",
         discussion: """
-            The publisher sends sentences in JSON through one node; a best-effort room hands them to all subscribers, \
-            which take them as they asked in their handshake. The others are compared with the first encoding.
+            The publisher sends sentences in JSON through one node; a best-effort room sends them to all subscribers, \
+            in the encoding that they negotiated. The others are compared with the first encoding.
             """
     )
 
     @Option(help: "Subscribers of the room.")
     var subscribers = 1000
-    @Option(help: "Bytes of a message.")
+    @Option(help: "Message size in bytes.")
     var size = 512
     @Option(help: "Messages in flight.")
     var inFlight = 16
-    @Option(help: "Seconds of a round.")
+    @Option(help: "Seconds per round.")
     var seconds = 2.0
     @Option(help: "Rounds; encodings alternate within each, and medians are reported.")
     var rounds = 3
@@ -53,7 +53,7 @@ struct Encodings: ParsableCommand {
                 $0.compresses = true
             }
         }
-        // By program, and then by encoding.
+        // By binary, and then by encoding.
         var all = clusters.map { _ in [[FanoutRound.Result]](repeating: [], count: encodings.count) }
         var progress = Progress()
         for round in 0..<rounds {

@@ -5,7 +5,7 @@ import Histogram
 struct Fanout: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Delivers messages of one room to many subscribers.",
-        discussion: "A message is done when every subscriber has it; so many are kept in flight."
+        discussion: "A message is done when every subscriber has it; --in-flight sets how many are pending."
     )
 
     enum Target: String, CaseIterable, ExpressibleByArgument {
@@ -30,13 +30,13 @@ struct Fanout: ParsableCommand {
 
     @Option(help: "Subscribers of the room.")
     var subscribers = 1000
-    @Option(help: "Bytes of a message.")
+    @Option(help: "Message size in bytes.")
     var size = 128
     @Option(help: "Messages in flight; several numbers separated by commas are measured one after the other.")
     var inFlight = "1,64"
-    @Option(help: "Messages of a round; by default as many as fit in --seconds.")
+    @Option(help: "Messages per round; by default as many as fit in --seconds.")
     var messages: Int?
-    @Option(help: "Seconds of a round.")
+    @Option(help: "Seconds per round.")
     var seconds = 3.0
     @Option(help: "Rounds; targets alternate within each, and medians are reported.")
     var rounds = 3
@@ -48,8 +48,8 @@ struct Fanout: ParsableCommand {
     @OptionGroup var limits: ThresholdOptions
 
     func validate() throws {
-        guard (1...19_000).contains(subscribers) else { throw ValidationError("--subscribers is 1 to 19000") }
-        guard (1...60_000).contains(size) else { throw ValidationError("--size is 1 to 60000") }
+        guard (1...19_000).contains(subscribers) else { throw ValidationError("--subscribers must be 1 to 19000") }
+        guard (1...60_000).contains(size) else { throw ValidationError("--size must be 1 to 60000") }
         guard rounds > 0, seconds > 0, messages ?? 1 > 0 else { throw ValidationError("nothing to run") }
         _ = try depths()
         _ = try chosenTargets()
@@ -95,7 +95,7 @@ struct Fanout: ParsableCommand {
         }
         let started: VencejoCluster
         switch target {
-        case .redis: preconditionFailure("Redis is no target of a vencejo program")
+        case .redis: preconditionFailure("Redis is not a target of a vencejo binary")
         case .bestEffort, .guaranteed:
             started = try single ?? cluster("single", nodes: 1)
             single = started
@@ -107,7 +107,7 @@ struct Fanout: ParsableCommand {
         return backend
     }
 
-    /// Returns the targets that run, each with its counterpart of the program beside right behind it.
+    /// Returns the running targets, each followed by its baseline counterpart.
     private func start(_ workspace: Workspace) throws -> (running: [Running], missing: [(Target, reason: String)]) {
         var running: [Running] = []
         var missing: [(Target, reason: String)] = []

@@ -162,7 +162,7 @@ final class FanoutRound {
             return try loop.openWebSocket(
                 port: port,
                 tag: tag,
-                // A message from somebody known would be longer, because it says who has sent it.
+                // A message from an authenticated user would be longer, because it names the sender.
                 user: backend.namesUsers && !isPublisher ? "user\(tag)" : nil,
                 encoding: isPublisher ? .json : encoding
             )

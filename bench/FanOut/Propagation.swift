@@ -1,7 +1,7 @@
 import ArgumentParser
 import Histogram
 
-/// Measures how long the messages of a room take to the subscribers on each node.
+/// Measures how long the messages of a room take to reach the subscribers on each node.
 struct Propagation: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Publishes to a room with subscribers on every node, and reports the latency of each node.",
@@ -11,17 +11,17 @@ struct Propagation: ParsableCommand {
             """
     )
 
-    @Option(help: "Nodes of the cluster.")
+    @Option(help: "Number of nodes.")
     var nodes = 3
     @Option(help: "Subscribers of the room, the same number on every node.")
     var subscribers = 300
-    @Option(help: "Bytes of a message.")
+    @Option(help: "Message size in bytes.")
     var size = 128
     @Option(help: "Messages in flight.")
     var inFlight = 1
-    @Option(help: "Seconds of a round.")
+    @Option(help: "Seconds per round.")
     var seconds = 2.0
-    @Option(help: "Rounds of each delivery class: as often as this does each node publish.")
+    @Option(help: "Rounds of each delivery class; each node publishes this many times.")
     var rounds = 2
     @OptionGroup var servers: ServerOptions
     @OptionGroup var beside: BesideOptions
@@ -29,9 +29,9 @@ struct Propagation: ParsableCommand {
     @OptionGroup var limits: ThresholdOptions
 
     func validate() throws {
-        guard (2...9).contains(nodes) else { throw ValidationError("--nodes is 2 to 9") }
+        guard (2...9).contains(nodes) else { throw ValidationError("--nodes must be 2 to 9") }
         guard (nodes...19_000).contains(subscribers), subscribers % nodes == 0 else {
-            throw ValidationError("--subscribers is a multiple of --nodes, at most 19000")
+            throw ValidationError("--subscribers must be a multiple of --nodes, at most 19000")
         }
         guard (1...60_000).contains(size), (1...1024).contains(inFlight), rounds > 0, seconds > 0 else {
             throw ValidationError("a number is out of range")
@@ -46,7 +46,7 @@ struct Propagation: ParsableCommand {
         }
         var progress = Progress()
         let labels = ["best effort", "guaranteed"]
-        // By program, and then by delivery class.
+        // By binary, and then by delivery class.
         var results = clusters.map { _ in [[FanoutRound.Result]](repeating: [], count: labels.count) }
         for round in 0..<(rounds * nodes) {
             for (row, label) in labels.enumerated() {

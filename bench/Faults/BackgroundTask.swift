@@ -21,7 +21,7 @@ final class BackgroundTask<Value: Sendable>: Sendable {
 
     /// Returns the result. The task must be done.
     func value() throws -> Value {
-        guard let outcome = outcome.withLock({ $0 }) else { throw BenchError("still at work") }
+        guard let outcome = outcome.withLock({ $0 }) else { throw BenchError("still running") }
         return try outcome.get()
     }
 

@@ -62,7 +62,7 @@ enum FaultCell: String, CaseIterable, Sendable {
     /// True if no client should be cut off. The silences of the victim's own clients then count, too.
     var isOrderly: Bool { [.rolling, .drain, .leave, .join].contains(self) }
 
-    /// True if the victim tells its clients to go. They connect to the next node and stay there.
+    /// True if the victim redirects its clients. They connect to the next node and stay there.
     var movesClients: Bool { self == .drain || self == .leave }
 
     var needsDisks: Bool { self == .slowDisk || self == .fullDisk }

@@ -5,7 +5,7 @@ import Glibc
 /// A separate small file system for each node, which can be filled or slowed down.
 ///
 /// The file systems are ext4 images on loop devices, mounted in this process's mount namespace. When the last process
-/// of the namespace ends, the kernel unmounts them and frees the devices.
+/// of the namespace exits, the kernel unmounts them and frees the devices.
 struct FaultDisks: Sendable {
     let paths: [String]
     /// The device number of each disk, as `major:minor`.

@@ -90,7 +90,7 @@ final class FaultMatrix {
             try scene.awaitReady()
             return nil
         } catch {
-            return "the cluster did not come back from the cell before: \(error)"
+            return "the cluster did not recover from the previous cell: \(error)"
         }
     }
 

@@ -8,10 +8,10 @@ extension FaultRound {
         let node = scene.nodes[victim]
         let drained = try BackgroundTask {
             try MemberCommand.post("/drain", [node])
-            return MemberCommand.wait(FaultScene.patience) {
+            return MemberCommand.wait(FaultScene.timeout) {
                 NodeStatus.ask(node)?.drain.flatMap { $0.state == "empty" ? $0 : nil }
             }
-        }.wait(load, seconds: 2 * FaultScene.patience)
+        }.wait(load, seconds: 2 * FaultScene.timeout)
         result.drain = drained
         if let drained, drained.cut > 0 { result.findings.append("\(drained.cut) clients were cut off") }
         if drained == nil { result.findings.append("\(node.id) was not empty in time") }
@@ -20,13 +20,13 @@ extension FaultRound {
         try BackgroundTask { try MemberCommand.post("/undrain", [node]) }.wait(load)
     }
 
-    /// Removes the victim from the cluster. Returns after its process has ended by itself.
+    /// Removes the victim from the cluster. Returns after its process has exited by itself.
     func leave(_ victim: Int, _ result: inout Result) throws {
         let (node, server) = (scene.nodes[victim], scene.cluster.servers[victim])
         let others = scene.nodes.filter { $0.id != node.id }
         let before = try BackgroundTask { NodeStatus.first(of: others) }.wait(load)
         try BackgroundTask { try MemberCommand.post("/leave?node=\(node.id)", others) }.wait(load)
-        load.run(seconds: FaultScene.patience) { !server.isRunning }
+        load.run(seconds: FaultScene.timeout) { !server.isRunning }
         result.whole = result.began..<Clock.instant()
         guard !server.isRunning else { throw BenchError("\(node.id) did not leave: \(server.logTail(lines: 2))") }
         let after = try BackgroundTask { NodeStatus.first(of: others) }.wait(load)
@@ -38,7 +38,7 @@ extension FaultRound {
         )
     }
 
-    /// Starts a node with the same name and an empty disk, which joins in the victim's place.
+    /// Starts a node with the same name and an empty disk, which joins to replace the victim.
     func replace(_ victim: Int, _ result: inout Result) throws {
         let (nodes, node) = (scene.nodes, scene.nodes[victim])
         try? FileManager.default.removeItem(atPath: node.dataDirectory)
@@ -47,7 +47,7 @@ extension FaultRound {
         let isSettled = try MemberCommand.settle(nodes, node.id, isMember: true, load)
         if isSettled { result.ready = (Clock.instant() - result.healed).seconds }
         if !isSettled { result.findings.append("the fresh \(node.id) did not get its replicas in time") }
-        let (healed, limit) = (result.healed, FaultScene.patience)
+        let (healed, limit) = (result.healed, FaultScene.timeout)
         load.run(seconds: limit) { load.isServed(node: victim, since: healed) }
         // The victim's clients have already moved to another node.
         if load.isServed(node: victim, since: healed) { result.served = 0 }
@@ -141,7 +141,7 @@ extension NodeStatus {
 
 /// Sends commands to the nodes' admin ports, and waits for their effects.
 enum MemberCommand {
-    /// Sends a command to the first node that accepts it. Repeats it for up to 30 s if it is refused.
+    /// Sends a command to the first node that accepts it. Retries for up to 30 s if it is refused.
     static func post(_ path: String, _ nodes: [ClusterFile.Node]) throws {
         var reason = ""
         let isTaken = wait(30) { () -> Bool? in
@@ -173,14 +173,14 @@ enum MemberCommand {
         _ load: FailoverLoad?
     ) throws -> Bool {
         let look = BackgroundTask {
-            wait(FaultScene.patience) { () -> Bool? in
+            wait(FaultScene.timeout) { () -> Bool? in
                 let statuses = nodes.compactMap(NodeStatus.ask)
                 let isSettled = NodeStatus.isSettled(statuses, name, isMember: isMember)
                 return statuses.count == nodes.count && isSettled ? true : nil
             } ?? false
         }
-        if let load { return try look.wait(load, seconds: 2 * FaultScene.patience) }
-        return try wait(2 * FaultScene.patience) { look.isDone ? try look.value() : nil } ?? false
+        if let load { return try look.wait(load, seconds: 2 * FaultScene.timeout) }
+        return try wait(2 * FaultScene.timeout) { look.isDone ? try look.value() : nil } ?? false
     }
 }
 
@@ -237,10 +237,10 @@ final class Newcomer {
         let (nodes, id) = (scene.nodes, node.id)
         if let load {
             try BackgroundTask { try MemberCommand.post("/leave?node=\(id)", nodes) }.wait(load)
-            load.run(seconds: FaultScene.patience) { !server.isRunning }
+            load.run(seconds: FaultScene.timeout) { !server.isRunning }
         } else {
             try MemberCommand.post("/leave?node=\(id)", nodes)
-            _ = MemberCommand.wait(FaultScene.patience) { server.isRunning ? nil : true }
+            _ = MemberCommand.wait(FaultScene.timeout) { server.isRunning ? nil : true }
         }
         guard !server.isRunning else { throw BenchError("\(id) did not leave: \(log(lines: 2))") }
         self.server = nil

@@ -4,7 +4,7 @@ import Glibc
 /// Runs each node in its own network namespace. A bridge connects them, and packets between them can be dropped.
 ///
 /// This process has its own network namespace with the bridge, and its own mount namespace with the names. The kernel
-/// removes everything when the last process in the namespaces ends, for whatever reason. There is no connection to
+/// removes everything when the last process in the namespaces exits, for whatever reason. There is no connection to
 /// other networks.
 struct FaultNetwork: Sendable {
     /// Packets from one node to another that are dropped. The receiver drops them, so the sender does not notice.

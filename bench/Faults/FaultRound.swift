@@ -203,8 +203,8 @@ struct FaultRound {
             load.run(seconds: 30) { !server.isRunning }
             try server.start()
             let started = Clock.now()
-            let probe = ReadinessProbe(scene.nodes[index], patience: FaultScene.patience)
-            load.run(seconds: FaultScene.patience) { probe.isReady }
+            let probe = ReadinessProbe(scene.nodes[index], timeout: FaultScene.timeout)
+            load.run(seconds: FaultScene.timeout) { probe.isReady }
             guard probe.isReady else { return nil }
             longest = max(longest, Double(Clock.now() - started) / 1e9)
             load.run(seconds: 1) { false }
@@ -213,11 +213,11 @@ struct FaultRound {
     }
 
     private func recover(_ victim: Int, _ result: inout Result) {
-        let probe = ReadinessProbe(scene.nodes[victim], patience: FaultScene.patience)
+        let probe = ReadinessProbe(scene.nodes[victim], timeout: FaultScene.timeout)
         let healed = result.healed
         var ready: Double?
         var served: Double?
-        load.run(seconds: FaultScene.patience) {
+        load.run(seconds: FaultScene.timeout) {
             let passed = (Clock.instant() - healed).seconds
             if ready == nil, probe.isReady { ready = passed }
             if served == nil, load.isServed(node: victim, since: healed) { served = passed }

@@ -12,7 +12,7 @@ final class FaultScene {
     /// Nil if no node joins in this run.
     let newcomer: Newcomer?
     /// The time in which a node must come back, in seconds.
-    static let patience = 60.0
+    static let timeout = 60.0
 
     init(nodeCount: Int, hasNewcomer: Bool, hasDisks: Bool, binary: String, workspace: Workspace) throws {
         let network = try FaultNetwork(nodes: nodeCount + (hasNewcomer ? 1 : 0))
@@ -69,12 +69,12 @@ final class FaultScene {
         throw BenchError("no node answers")
     }
 
-    /// Restarts nodes that have ended, and waits until all nodes are ready.
+    /// Restarts nodes that have exited, and waits until all nodes are ready.
     func awaitReady() throws {
         for index in nodes.indices {
             if !cluster.servers[index].isRunning { try cluster.servers[index].start() }
         }
-        for index in nodes.indices { try cluster.waitUntilReady(index, seconds: Self.patience) }
+        for index in nodes.indices { try cluster.waitUntilReady(index, seconds: Self.timeout) }
     }
 
     /// Returns the node with the given role, and the measured room for which it was selected. `turn` selects the room.

@@ -58,7 +58,7 @@ struct FaultSilence: Equatable {
 
     /// Returns the number of publishes that were sent and acknowledged during the fault at nodes without a majority.
     static func wronglyAcknowledged(_ round: FaultRound.Result, _ load: FailoverLoad) -> Int {
-        // Publishes that were in progress when the fault began may still be acknowledged.
+        // Publishes that were in flight when the fault began may still be acknowledged.
         let from = round.whole.lowerBound + .milliseconds(200)
         return load.publishes.count { record in
             let client = load.layout.publishers[Int(record.process) - 1]

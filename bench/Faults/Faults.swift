@@ -11,7 +11,7 @@ struct Faults: ParsableCommand {
             all of them stay with their node. A silence is what clients at healthy nodes notice of a fault. Cells are \
             \(FaultCell.names); victims are \
             \(FaultVictim.names). Needs Linux, root, ip and, to drop \
-            packets, nft. Namespaces, mounts and processes are gone when this program is, however it ends.
+            packets, nft. Namespaces, mounts and processes are removed however this program exits.
             """
     )
 
@@ -19,15 +19,15 @@ struct Faults: ParsableCommand {
     var cells = FaultCell.allCases.map(\.rawValue).joined(separator: ",")
     @Option(help: "Victims separated by commas; all by default.")
     var victims = FaultVictim.choices.map(\.rawValue).joined(separator: ",")
-    @Option(help: "Nodes of the cluster.")
+    @Option(help: "Number of nodes.")
     var nodes = 5
     @Option(help: "Rounds of each cell and victim.")
     var rounds: Int?
     @Option(name: .customLong("interval-ms"), help: "Milliseconds between two bursts of a publisher.")
     var interval: Double?
-    @Option(help: "Messages of a burst.")
+    @Option(help: "Messages per burst.")
     var burst: UInt64 = 2
-    @Option(help: "Bytes of a message.")
+    @Option(help: "Message size in bytes.")
     var size = 128
     @Flag(help: "One round, and faults of half the length.")
     var quick = false

@@ -24,9 +24,9 @@ struct IsolationProbe: Sendable {
             if acknowledged > 0 {
                 faults.append("\(acknowledged) guaranteed publishes acknowledged without a majority")
             }
-            if refusedForGood > 0 { faults.append("\(refusedForGood) guaranteed publishes refused for good") }
+            if refusedForGood > 0 { faults.append("\(refusedForGood) guaranteed publishes refused permanently") }
             if unanswered > 0 { faults.append("\(unanswered) guaranteed publishes not answered") }
-            if refusedForNow == 0 { faults.append("no guaranteed publish refused for now") }
+            if refusedForNow == 0 { faults.append("no guaranteed publish refused temporarily") }
             if bestEffortDelivered < bestEffortRooms {
                 faults.append("\(bestEffortDelivered) of \(bestEffortRooms) best-effort rooms work among local clients")
             }
@@ -87,7 +87,7 @@ struct IsolationProbe: Sendable {
         let publisher = try loop.openWebSocket(host: node.host, port: node.gatewayPort, tag: 0)
         let subscriber = try loop.openWebSocket(host: node.host, port: node.gatewayPort, tag: 1)
         guard loop.turn(seconds: Self.answerSeconds, until: { seen.open == 2 }) else {
-            throw BenchError("\(node.id) takes no clients while it is alone")
+            throw BenchError("\(node.id) accepts no clients while it is isolated")
         }
         bestEffort(loop, publisher, subscriber, seen, &finding)
         guaranteed(loop, publisher, seen, &finding)

@@ -1,7 +1,7 @@
 import Foundation
 import Glibc
 
-/// Runs this program again in separate namespaces, and cleans up after it, however it ends.
+/// Runs this program again in separate namespaces, and cleans up after it, however it exits.
 struct NamespaceSupervisor {
     // Safe: written before the signal handlers are installed.
     nonisolated(unsafe) private static var child: pid_t = 0
@@ -10,7 +10,7 @@ struct NamespaceSupervisor {
 
     /// Returns the exit code of the program.
     func run() throws -> Int32 {
-        guard geteuid() == 0 else { throw BenchError("needs root, to make network namespaces") }
+        guard geteuid() == 0 else { throw BenchError("needs root to create network namespaces") }
         guard SystemTool.find("ip") != nil, SystemTool.find("nsenter") != nil, let unshare = SystemTool.find("unshare")
         else { throw BenchError("needs ip (iproute2), unshare and nsenter (util-linux)") }
         // Resolve the link first. In another process, it would lead to that process's program.

@@ -6,7 +6,7 @@ import Glibc
 ///
 /// Foundation's `Process` is not used, because its run loop needs a working loopback device.
 enum SystemTool {
-    /// Runs a program to its end, and returns its output.
+    /// Runs a program to completion, and returns its output.
     @discardableResult
     static func run(_ arguments: String...) throws -> String { try run(arguments) }
 
@@ -29,7 +29,7 @@ enum SystemTool {
         let error = posix_spawn(&child, program, &actions, nil, pointers, environ)
         close(ends[1])
         guard error == 0 else {
-            throw BenchError("\(arguments[0]) does not start: \(String(cString: strerror(error)))")
+            throw BenchError("\(arguments[0]) failed to start: \(String(cString: strerror(error)))")
         }
         let text = output(ends[0])
         var status: Int32 = 0

@@ -4,7 +4,7 @@ import Foundation
 /// Measures the cost of clients with forged tokens, compared with clients that are admitted.
 struct Admission: ParsableCommand {
     static let configuration = CommandConfiguration(
-        abstract: "Measures the server's CPU for refusing a forged token, compared with letting a client in."
+        abstract: "Measures the server's CPU for refusing a forged token, compared with admitting a client."
     )
 
     @Option(help: "Clients of each kind in a round.")
@@ -19,7 +19,7 @@ struct Admission: ParsableCommand {
 
     func validate() throws {
         guard (1...10_000).contains(clients), (1...256).contains(inFlight), (1...100).contains(rounds) else {
-            throw ValidationError("--clients is 1 to 10000, --in-flight 1 to 256, --rounds 1 to 100")
+            throw ValidationError("--clients must be 1 to 10000, --in-flight 1 to 256, --rounds 1 to 100")
         }
     }
 
@@ -69,7 +69,7 @@ struct Admission: ParsableCommand {
         try output.finish(report, limits.thresholds)
     }
 
-    /// The server's CPU per client, in microseconds: from accepting the connection to closing it. Good clients also
+    /// The server's CPU per client, in microseconds: from accepting the connection to closing it. Valid clients also
     /// send the connect command and wait for its reply.
     private func cost(of token: String, isGood: Bool, _ cluster: VencejoCluster) throws -> Double {
         let loop = try LoadLoop()
@@ -87,14 +87,14 @@ struct Admission: ParsableCommand {
         }
         _ = loop.turn(seconds: 10) { admitted + refused == clients }
         guard admitted == (isGood ? clients : 0), refused == (isGood ? 0 : clients) else {
-            throw BenchError("of \(clients) clients, \(admitted) were let in and \(refused) refused")
+            throw BenchError("of \(clients) clients, \(admitted) were admitted and \(refused) refused")
         }
-        // The server still notices that the last clients have gone.
+        // Give the server time to process the last disconnects.
         _ = loop.turn(seconds: 0.1) { false }
         return Double(cluster.processorMicroseconds().reduce(0, +) - before) / Double(clients)
     }
 
-    /// Makes a token with the program under test, signed with the secret of its configuration or another one.
+    /// Creates a token with the program under test, signed with the secret of its configuration or another one.
     private static func makeToken(_ binary: String, _ file: String, secret: String? = nil) throws -> String {
         let process = Process()
         process.executableURL = URL(fileURLWithPath: binary)

@@ -11,7 +11,7 @@ struct BackupBenchmark: ParsableCommand {
         discussion: """
             Each round measures publishes without a backup, and then from the beginning of one backup to its end. The \
             report has the round with the median ratio of the two p99. The messages that fill the cluster are random \
-            bytes, which no compression makes smaller.
+            bytes, which do not compress.
             """
     )
 
@@ -21,7 +21,7 @@ struct BackupBenchmark: ParsableCommand {
     var connections = 4
     @Option(help: "Publishes in flight on each connection.")
     var window = 4
-    @Option(help: "Bytes of a message.")
+    @Option(help: "Message size in bytes.")
     var size = 128
     @Option(help: "Rounds, each without and with a backup.")
     var rounds = 3
@@ -136,7 +136,7 @@ struct BackupBenchmark: ParsableCommand {
 
     private func check(_ process: ServerProcess, made result: String) throws {
         guard !process.isRunning else {
-            throw BenchError("the \(process.name) has not ended in \(patience) s: raise --patience, or lower --fill")
+            throw BenchError("the \(process.name) did not finish in \(patience) s: raise --patience, or lower --fill")
         }
         guard access(result, F_OK) == 0 else { throw BenchError("the \(process.name) failed:\n\(process.logTail())") }
     }
@@ -146,7 +146,7 @@ struct BackupBenchmark: ParsableCommand {
     }
 }
 
-/// Fills rooms with random messages, by way of the port for Redis clients.
+/// Fills rooms with random messages, through the port for Redis clients.
 private struct Filling {
     private static let size = 16 << 10
     private static let together = 64

@@ -34,7 +34,7 @@ final class BlockingClient {
         return try reply()
     }
 
-    /// Passes over pushes, and throws if the reply is an error.
+    /// Skips pushes, and throws if the reply is an error.
     @discardableResult
     func reply() throws -> ArraySlice<UInt8> {
         var message = try next()

@@ -1,9 +1,9 @@
 import ArgumentParser
 
-/// Measures a crowd in a room with presence.
+/// Measures many members in a room with presence.
 struct Presence: ParsableCommand {
     static let configuration = CommandConfiguration(
-        abstract: "Lets a crowd join one room with presence, on three nodes."
+        abstract: "Joins many clients to one room with presence, on three nodes."
     )
 
     @Option(help: "Members of the room.")
@@ -15,7 +15,7 @@ struct Presence: ParsableCommand {
     private static let moreRooms = 10
 
     func validate() throws {
-        guard (3...18_000).contains(members) else { throw ValidationError("--members is 3 to 18000") }
+        guard (3...18_000).contains(members) else { throw ValidationError("--members must be 3 to 18000") }
     }
 
     func run() throws {

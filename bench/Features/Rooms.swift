@@ -5,22 +5,22 @@ import Foundation
 struct Rooms: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract:
-            "Publishes once to each of many rooms, and watches what memory and disk the rooms that are over leave.",
+            "Publishes once to each of many rooms, and measures the memory and disk that deleted rooms leave.",
         discussion: """
-            A room ends about a minute after its last message has expired. The first tenth of the rooms is the measure \
+            A room is deleted about a minute after its last message expires. The first tenth of rooms is the baseline \
             for all others, so it should take longer than two minutes: see --rate.
             """
     )
 
     @Option(help: "Rooms, each with one message.")
     var rooms = 5_000_000
-    @Option(help: "Rooms a second.")
+    @Option(help: "Rooms per second.")
     var rate = 3000
     @Option(help: "Seconds after which a message expires.")
     var retention = 10
-    @Option(help: "Bytes of a message.")
+    @Option(help: "Message size in bytes.")
     var size = 128
-    @Option(help: "Nodes of the cluster.")
+    @Option(help: "Number of nodes.")
     var nodes = 1
     @OptionGroup var servers: ServerOptions
     @OptionGroup var output: OutputOptions

@@ -7,9 +7,9 @@ struct Schedule: ParsableCommand {
 
     @Option(help: "Scheduled messages, in 64 rooms.")
     var messages = 100_000
-    @Option(help: "Seconds over which their times are spread.")
+    @Option(help: "Seconds over which the due times are spread.")
     var seconds = 20
-    @Option(help: "Nodes that are killed and started again meanwhile, one after the other.")
+    @Option(help: "Nodes to kill and restart during the run, one at a time.")
     var kills = 2
     @OptionGroup var servers: ServerOptions
     @OptionGroup var output: OutputOptions
@@ -18,7 +18,7 @@ struct Schedule: ParsableCommand {
 
     func validate() throws {
         guard (1...1_000_000).contains(messages), kills >= 0, seconds >= max(1, 5 * kills) else {
-            throw ValidationError("--messages is 1 to 1000000, and each kill needs 5 of the --seconds")
+            throw ValidationError("--messages must be 1 to 1000000, and each kill needs 5 of the --seconds")
         }
     }
 
@@ -67,7 +67,7 @@ struct Schedule: ParsableCommand {
         }
         figures.add("lost", Double(messages - arrived))
         figures.add("doubled", Double(doubled))
-        if arrived < messages || doubled > 0 { figures.breaches.append("messages were lost or doubled") }
+        if arrived < messages || doubled > 0 { figures.breaches.append("messages were lost or duplicated") }
         let parameters: KeyValuePairs = ["messages": messages, "seconds": seconds, "kills": killed]
         try output.finish(figures.report("schedule", parameters), Thresholds())
     }

@@ -1,7 +1,7 @@
 import ArgumentParser
 import Glibc
 
-/// Measures a large keyed room, beside an ordinary room and a hash of redis-server.
+/// Measures a large keyed room against an ordinary room and a hash in redis-server.
 struct Table: ParsableCommand {
     static let configuration = CommandConfiguration(abstract: "Fills a keyed room, changes it, and subscribes to it.")
 
@@ -20,7 +20,7 @@ struct Table: ParsableCommand {
         guard (1000...1_000_000).contains(keys), rounds > 0 else { throw ValidationError("a number is out of range") }
     }
 
-    /// Keys come in no order, as those of users or devices do.
+    /// Keys come in random order, as those of users or devices do.
     private func row(_ number: Int) -> (key: String, value: String) {
         let id = 1_000_000 + number * 7919 % keys
         return ("device:\(id)", #"{"lat":38.\#(id),"lon":-9.\#(id),"battery":\#(10 + number % 90)}"#)
@@ -76,7 +76,7 @@ struct Table: ParsableCommand {
             let command = Array("HSET t \(fields.joined(separator: " "))\r\n".utf8)
             guard send(descriptor, command, command.count, 0) == command.count, recv(descriptor, &reply, 64, 0) > 0,
                 reply[0] == UInt8(ascii: ":")
-            else { throw BenchError("redis-server takes no hash") }
+            else { throw BenchError("redis-server rejected the hash") }
         }
         Clock.sleep(milliseconds: 1000)
         return (Double(redis.server.ownBytes()) - Double(before)) / Double(keys)

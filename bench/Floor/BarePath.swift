@@ -31,7 +31,7 @@ enum BarePath: CaseIterable {
         case .roundTrip: return try Self.chain(of: 1, seconds: seconds, writing: nil)
         case .twoRoundTrips: return try Self.chain(of: 2, seconds: seconds, writing: nil)
         case .threeRoundTrips: return try Self.chain(of: 3, seconds: seconds, writing: nil)
-        // The owner can write its own copy while it waits, so only the follower's write is on the path.
+        // The owner can write its own replica while it waits, so only the follower's write is on the path.
         case .atOwner: return try Self.chain(of: 2, seconds: seconds, writing: file)
         case .atOtherNode: return try Self.chain(of: 3, seconds: seconds, writing: file)
         case .write, .sync:
@@ -49,7 +49,7 @@ enum BarePath: CaseIterable {
         let threads = links.indices.map { index in
             let (previous, next) = (links[index].far, index + 1 < length ? links[index + 1].near : nil)
             return BackgroundTask {
-                // However this thread ends, its neighbours must not wait for it.
+                // However this thread exits, its neighbours must not wait for it.
                 defer { for socket in [previous, next ?? previous] { shutdown(socket, Int32(SHUT_RDWR)) } }
                 var message = [UInt8](repeating: 0, count: bytes)
                 var count = 0
@@ -63,7 +63,7 @@ enum BarePath: CaseIterable {
         var message = [UInt8](repeating: 0, count: bytes)
         let timings = Result { try Timings(seconds: seconds) { _ in try ask(links[0].near, &message) } }
         shutdown(links[0].near, Int32(SHUT_RDWR))
-        // All threads end before their sockets are closed. The last one's error is the cause of the others.
+        // All threads exit before their sockets are closed. The last one's error is the cause of the others.
         for outcome in threads.reversed().map({ thread in Result { try thread.wait() } }) { try outcome.get() }
         return try timings.get()
     }
@@ -75,7 +75,7 @@ enum BarePath: CaseIterable {
     }
 }
 
-/// A file without a name whose blocks are written beforehand, so that a sync does not have to record a new size.
+/// An unlinked file whose blocks are written beforehand, so that a sync does not have to record a new size.
 private final class BareFile: Sendable {
     private static let size = 1 << 20
     private let descriptor: Int32
@@ -96,7 +96,7 @@ private final class BareFile: Sendable {
 
     deinit { close(descriptor) }
 
-    /// Writes behind the record before it, and begins again at the end of the file.
+    /// Writes after the previous record, wrapping around at the end of the file.
     func write(record number: Int) throws { try write(record, at: number * record.count % Self.size) }
 
     private func write(_ bytes: [UInt8], at offset: Int) throws {

@@ -1,6 +1,6 @@
 import ArgumentParser
 
-/// Measures the path of one write through three nodes, beside the least that the machine allows.
+/// Measures the path of one write through three nodes, against the machine's lower bound.
 struct Floor: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Measures what one SET costs each of three nodes, beside bare round trips, writes and syncs.",
@@ -12,9 +12,9 @@ struct Floor: ParsableCommand {
             """
     )
 
-    @Option(help: "Event loops of a node; by default as many as a node chooses.")
+    @Option(help: "Event loops per node; by default as many as a node chooses.")
     var threads: Int?
-    @Option(help: "Seconds of a round at a store. Bare system calls take a quarter of that.")
+    @Option(help: "Seconds per round at a store. Bare system calls take a quarter of that.")
     var seconds = 0.6
     @Option(help: "Rounds; the stores and the bare system calls take turns within each.")
     var rounds = 5
@@ -24,9 +24,9 @@ struct Floor: ParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func validate() throws {
-        guard (1...64).contains(threads ?? 1) else { throw ValidationError("--threads is 1 to 64") }
+        guard (1...64).contains(threads ?? 1) else { throw ValidationError("--threads must be 1 to 64") }
         guard rounds > 0, (0.01...60).contains(seconds) else {
-            throw ValidationError("--rounds is at least 1, --seconds 0.01 to 60")
+            throw ValidationError("--rounds must be at least 1, --seconds 0.01 to 60")
         }
     }
 

@@ -1,6 +1,6 @@
 import Foundation
 
-/// What all threads of a process have used, as far as the kernel tells it without privileges.
+/// What all threads of a process have used, as far as the kernel reports it without privileges.
 struct ProcessCosts: Equatable {
     enum Counter: String, CaseIterable {
         case processor = "CPU us"

@@ -9,23 +9,23 @@ struct Hot: ParsableCommand {
         abstract: "Puts all load on one owner of three; compares latency before and after leaderships moved.",
         discussion: """
             The rooms are of partitions that the first node owns. Each has a publisher at every node, which sends on \
-            schedule whether or not it is answered, and a resuming subscriber at every node. Nodes may use a part of a \
+            schedule whether or not it is answered, and a resuming subscriber at every node. Nodes may use part of a \
             core each, as machines of their own could (cgroup v1's cpu controller; without it they have to share). The \
             load is even again when the control leader says so.
             """
     )
 
-    @Option(help: "Rooms with traffic, each of a partition of its own.")
+    @Option(help: "Rooms with traffic, each in its own partition.")
     var rooms = 6
     @Option(name: .customLong("interval-ms"), help: "Milliseconds between two messages of a publisher.")
     var interval = 10.0
-    @Option(help: "Bytes of a message.")
+    @Option(help: "Message size in bytes.")
     var size = 128
-    @Option(help: "Part of a core that a node may use; 0: no limit.")
+    @Option(help: "Fraction of a core that a node may use; 0: no limit.")
     var processor = 0.4
     @Option(help: "Seconds of the measurement when the load is even.")
     var seconds = 15.0
-    @Option(help: "Seconds for the load to become even.")
+    @Option(help: "Seconds to wait for the load to become even.")
     var patience = 180.0
     @OptionGroup var servers: ServerOptions
     @OptionGroup var output: OutputOptions

@@ -18,8 +18,8 @@ struct Idle: ParsableCommand {
     @OptionGroup var limits: ThresholdOptions
 
     func validate() throws {
-        guard (1...18_900).contains(connections) else { throw ValidationError("--connections is 1 to 18900") }
-        guard (1024...65_536).contains(burst) else { throw ValidationError("--burst is 1024 to 65536") }
+        guard (1...18_900).contains(connections) else { throw ValidationError("--connections must be 1 to 18900") }
+        guard (1024...65_536).contains(burst) else { throw ValidationError("--burst must be 1024 to 65536") }
     }
 
     private func measure(_ program: Program, _ workspace: Workspace) throws -> [Measurement] {

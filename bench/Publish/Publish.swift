@@ -12,9 +12,9 @@ struct Publish: ParsableCommand {
     var connections = 4
     @Option(help: "Publishes in flight on each connection.")
     var window = 64
-    @Option(help: "Bytes of a message.")
+    @Option(help: "Message size in bytes.")
     var size = 128
-    @Option(help: "Nodes of the cluster.")
+    @Option(help: "Number of nodes.")
     var nodes = 3
     @Option(help: "Rooms that are published to in turn.")
     var rooms = 64

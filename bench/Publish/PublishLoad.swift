@@ -53,7 +53,7 @@ final class PublishLoad {
         sequences = Array(repeating: Array(repeating: 0, count: rooms.count), count: connections)
     }
 
-    /// Measures for `seconds`, or until `isDone`, which is first asked after the warm-up.
+    /// Measures for `seconds`, or until `isDone`, which is first called after the warm-up.
     func run(seconds: Double, orUntil isDone: () -> Bool = { false }) throws -> Measurement {
         let loop = try LoadLoop()
         defer { loop.closeAll() }

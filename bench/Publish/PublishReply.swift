@@ -4,7 +4,7 @@ import HistoryChecker
 struct PublishReply: Equatable {
     enum Outcome: Equatable {
         case acknowledged(offset: UInt64)
-        /// The publish can be repeated. It may have taken effect.
+        /// The publish can be retried. It may have taken effect.
         case temporary(code: UInt64)
         /// The publish did not take effect.
         case refused(code: UInt64)

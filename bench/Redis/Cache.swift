@@ -12,7 +12,7 @@ struct Cache: ParsableCommand {
 
     @Option(help: "The directory of initdb and postgres; by default the one on the PATH, or Debian's.")
     var postgres: String?
-    @Option(help: "Seconds of a round.")
+    @Option(help: "Seconds per round.")
     var seconds = 0.2
     @Option(help: "Rounds; hits, misses and direct queries take turns within each.")
     var rounds = 5
@@ -38,7 +38,7 @@ struct Cache: ParsableCommand {
 
     func validate() throws {
         guard rounds > 0, (0.01...10).contains(seconds) else {
-            throw ValidationError("--rounds is at least 1, --seconds 0.01 to 10")
+            throw ValidationError("--rounds must be at least 1, --seconds 0.01 to 10")
         }
     }
 

@@ -1,4 +1,4 @@
-/// A command that keeps a server busy for long, with the keys that it needs.
+/// A command that keeps a server busy for a long time, with the keys that it needs.
 enum LongCommand: String, CaseIterable {
     /// Shows how long rooms are silent without a neighbour.
     case ping = "PING"
@@ -8,7 +8,8 @@ enum LongCommand: String, CaseIterable {
     case wholeHash = "HGETALL"
     case unlink = "UNLINK"
 
-    /// Turns of the script's loop for each member. With a million, it stays below the limit of a script's instructions.
+    /// Iterations of the script's loop for each member. With a million, it stays below the limit of a script's
+    /// instructions.
     private static let turns = 30
 
     func label(members: Int) -> String {

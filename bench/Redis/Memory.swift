@@ -29,7 +29,7 @@ struct Memory: ParsableCommand {
 
     func validate() throws {
         guard (0.0001...10).contains(scale), (0...600).contains(wait), rounds > 0 else {
-            throw ValidationError("--scale is 0.0001 to 10, --wait 0 to 600, --rounds at least 1")
+            throw ValidationError("--scale must be 0.0001 to 10, --wait 0 to 600, --rounds at least 1")
         }
     }
 

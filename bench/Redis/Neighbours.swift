@@ -1,7 +1,7 @@
 import ArgumentParser
 import Locks
 
-/// Measures what rooms notice of a Redis client's long commands.
+/// Measures how a Redis client's slow commands affect rooms.
 struct Neighbours: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Runs long Redis commands at three nodes, and measures how long guaranteed rooms are silent.",
@@ -16,9 +16,9 @@ struct Neighbours: ParsableCommand {
     var commands = Choice<LongCommand>()
     @Option(help: "Keys, members or fields that a long command works on.")
     var members = 1_000_000
-    @Option(help: "Event loops of a node; by default as many as a node chooses.")
+    @Option(help: "Event loops per node; by default as many as a node chooses.")
     var threads: Int?
-    @Option(help: "Seconds for which rooms are watched after the reply, because followers apply a command later.")
+    @Option(help: "Seconds for which rooms are monitored after the reply, because followers apply a command later.")
     var linger = 1.5
     @Option(help: "Rounds of each command.")
     var rounds = 3
@@ -29,9 +29,9 @@ struct Neighbours: ParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func validate() throws {
-        guard (1...64).contains(threads ?? 1) else { throw ValidationError("--threads is 1 to 64") }
+        guard (1...64).contains(threads ?? 1) else { throw ValidationError("--threads must be 1 to 64") }
         guard (2...10_000_000).contains(members), (0...60).contains(linger), rounds > 0 else {
-            throw ValidationError("--members is 2 to 10000000, --linger 0 to 60, --rounds at least 1")
+            throw ValidationError("--members must be 2 to 10000000, --linger 0 to 60, --rounds at least 1")
         }
     }
 

@@ -22,7 +22,7 @@ final class Postgres {
         var launcher: [String] = []
         if getuid() == 0 {
             guard let setpriv = findExecutable("setpriv"), chown(workspace.path, Self.nobody, Self.nobody) == 0 else {
-                throw BenchError("cannot run PostgreSQL as another user than root")
+                throw BenchError("cannot run PostgreSQL as a user other than root")
             }
             let user = ["--reuid", "\(Self.nobody)", "--regid", "\(Self.nobody)", "--clear-groups"]
             launcher = [setpriv] + user + ["--pdeathsig", "KILL"]
@@ -34,7 +34,7 @@ final class Postgres {
             arguments: launcher + ["\(programs)/postgres", "-D", data, "-h", loopbackHost, "-p", "\(port)", "-k", ""],
             logPath: "\(workspace.path)/postgres.log"
         )
-        // The server accepts connections a moment before it lets anybody in.
+        // The server accepts connections a moment before it accepts logins.
         for _ in 0..<100 where server.isRunning {
             if (try? logIn(port: port)) != nil { return }
             Clock.sleep(milliseconds: 100)

@@ -4,7 +4,7 @@ import Glibc
 struct ProcessorUse {
     private var commands = 0.0
     private var seconds = 0.0
-    /// Microseconds of the load generator, of the servers' own code, and of the kernel in their name.
+    /// Microseconds of the load generator, of the servers' own code, and of the kernel on their behalf.
     private var times = SIMD3<Double>.zero
 
     static let columns = ["load generator", "servers", "their kernel", "busy processors"]

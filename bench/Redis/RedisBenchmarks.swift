@@ -4,7 +4,7 @@ import ArgumentParser
 struct RedisBenchmarks: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "redis",
-        abstract: "Measures the key store beside redis-server and Valkey.",
+        abstract: "Measures the key store against redis-server and Valkey.",
         subcommands: [RedisCommands.self, Replicated.self, Memory.self, Neighbours.self, Cache.self],
         defaultSubcommand: RedisCommands.self
     )
@@ -32,7 +32,7 @@ struct ValkeyOptions: ParsableArguments {
     @Flag(help: "Do not run Valkey.")
     var noValkey = false
 
-    /// Returns redis-server and then Valkey, as far as they are there. Throws if a Valkey is named and missing.
+    /// Returns redis-server and then Valkey, if they are installed. Throws if a Valkey is named and missing.
     func peers(_ servers: ServerOptions) throws -> [Peer] {
         var peers: [Peer] = []
         if servers.redisIsMissing == nil, let binary = findExecutable(servers.redisServer) {

@@ -14,15 +14,15 @@ struct RedisCommands: ParsableCommand {
 
     @Option(help: "Client connections; several numbers separated by commas.")
     var connections = "50"
-    @Option(help: "Commands under way on each connection; several numbers separated by commas.")
+    @Option(help: "Commands in flight on each connection; several numbers separated by commas.")
     var pipeline = "1,16"
-    @Option(help: "Bytes of a value; several numbers separated by commas.")
+    @Option(help: "Value size in bytes; several numbers separated by commas.")
     var size = "32"
-    @Option(help: "Nodes of the cluster. Clients are at one that does not own the keys, where there is one.")
+    @Option(help: "Number of nodes. Clients are at one that does not own the keys, where there is one.")
     var nodes = 1
-    @Option(help: "Event loops of a node; redis-server has one.")
+    @Option(help: "Event loops per node; redis-server has one.")
     var threads = 1
-    @Option(help: "Seconds of a round.")
+    @Option(help: "Seconds per round.")
     var seconds = 0.5
     @Option(
         help: "Rounds; the servers alternate within each, and medians are reported. Many short ones level out noise."
@@ -41,11 +41,11 @@ struct RedisCommands: ParsableCommand {
     @OptionGroup var limits: ThresholdOptions
 
     func validate() throws {
-        guard (1...9).contains(nodes) else { throw ValidationError("--nodes is 1 to 9") }
+        guard (1...9).contains(nodes) else { throw ValidationError("--nodes must be 1 to 9") }
         guard (0...19_000).contains(subscribers), (1...1024).contains(inFlight) else {
-            throw ValidationError("--subscribers is 0 to 19000, --in-flight 1 to 1024")
+            throw ValidationError("--subscribers must be 0 to 19000, --in-flight 1 to 1024")
         }
-        guard (1...64).contains(threads) else { throw ValidationError("--threads is 1 to 64") }
+        guard (1...64).contains(threads) else { throw ValidationError("--threads must be 1 to 64") }
         guard rounds > 0, seconds > 0 else { throw ValidationError("nothing to run") }
         _ = try shapes()
         _ = try workloads()
@@ -168,7 +168,7 @@ struct RedisCommands: ParsableCommand {
             goals: Goal.ofShim(ours, depths: try depths(), subscribers: subscribers, inFlight: inFlight)
         )
         report.breaches += report.goals.filter { $0.isMet == false }.map { "\($0.name): \($0.required); \($0.remarks)" }
-        if errors > 0 { report.breaches.append("\(errors) commands were answered by an error") }
+        if errors > 0 { report.breaches.append("\(errors) commands returned an error") }
         try output.finish(report, limits.thresholds)
     }
 

@@ -30,7 +30,7 @@ struct RedisBatch {
 }
 
 /// A blocking connection that only counts the lines of replies, so that it costs next to nothing even in a debug build.
-/// Values must therefore have no line breaks, and must not begin with a minus, which is taken for an error.
+/// Values must therefore have no line breaks, and must not begin with a minus, which is parsed as an error.
 final class RedisPipe {
     private static let capacity = 65536
     private let descriptor: Int32
@@ -40,7 +40,7 @@ final class RedisPipe {
         self.init(descriptor: try connectBlocking(port: port, timeoutMilliseconds: 60_000))
     }
 
-    /// Takes a connected socket over.
+    /// Takes ownership of a connected socket.
     init(descriptor: Int32) {
         self.descriptor = descriptor
         buffer = .allocate(byteCount: Self.capacity, alignment: 16)
@@ -52,7 +52,7 @@ final class RedisPipe {
         buffer.deallocate()
     }
 
-    /// Sends the commands and waits for all replies. Throws if one is an error, after which the pipe is of no use.
+    /// Sends the commands and waits for all replies. Throws if one is an error, after which the pipe is unusable.
     func exchange(_ batch: RedisBatch) throws {
         guard batch.send(to: descriptor) else { throw BenchError("cannot send a command: \(lastError())") }
         var missing = batch.replyLines

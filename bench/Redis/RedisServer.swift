@@ -23,7 +23,7 @@ final class RedisServer {
             binary, "--port", "\(port)", "--bind", "127.0.0.1", "--save", "", "--appendonly",
             isAppendOnly ? "yes" : "no", "--appendfsync", fsync.rawValue, "--maxclients", "19000",
             "--client-output-buffer-limit", "pubsub", "0", "0",
-            // The initial copy to a replica starts at once. By default, Redis waits 5 s for other replicas.
+            // The initial sync to a replica starts immediately. By default, Redis waits 5 s for other replicas.
             "0", "--repl-diskless-sync-delay", "0", "--dir", directory,
         ]
         if let master { arguments += ["--replicaof", "127.0.0.1 \(master)"] }

@@ -17,11 +17,11 @@ struct Replicated: ParsableCommand {
     var loads = Choice<ReplicatedLoad>()
     @Option(help: "Where Vencejo's clients are: at the node that owns the keys, at another node, or both.")
     var places = Choice<ReplicatedStore.Place>()
-    @Option(help: "Event loops of a node; by default as many as a node chooses.")
+    @Option(help: "Event loops per node; by default as many as a node chooses.")
     var threads: Int?
     @Flag(help: "Run the master and its replicas without append-only files.")
     var noAppendOnly = false
-    @Option(help: "Seconds of a round.")
+    @Option(help: "Seconds per round.")
     var seconds = 0.25
     @Option(help: "Rounds; the servers take turns within each.")
     var rounds = 5
@@ -31,9 +31,9 @@ struct Replicated: ParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func validate() throws {
-        guard (1...64).contains(threads ?? 1) else { throw ValidationError("--threads is 1 to 64") }
+        guard (1...64).contains(threads ?? 1) else { throw ValidationError("--threads must be 1 to 64") }
         guard rounds > 0, (0.01...10).contains(seconds) else {
-            throw ValidationError("--rounds is at least 1, --seconds 0.01 to 10")
+            throw ValidationError("--rounds must be at least 1, --seconds 0.01 to 10")
         }
     }
 
@@ -61,7 +61,7 @@ struct Replicated: ParsableCommand {
                     let done = Double(number * rounds + round) / Double(cases.count * rounds)
                     progress.show("\(command.rawValue), \(load.rawValue): \(stores[index].label)", done)
                     let (store, earlier) = (stores[index], figures[index].last)
-                    // Replicas may still be at work on the last turn's commands.
+                    // Replicas may still be applying the last turn's commands.
                     Processors.awaitRest(seconds: load == .single ? 0.1 : 0.5)
                     figures[index].append(
                         try load.measure(command, at: store, seconds: seconds, earlier: earlier, &uses[index])

@@ -13,10 +13,10 @@ enum BenchmarkCommand: String, CaseIterable {
     private static let value = String(repeating: "x", count: 32)
 
     /// How many different numbers are drawn. Every write has to change something, because Redis neither logs nor
-    /// replicates an SADD of a member that is there already.
+    /// replicates an SADD of an existing member.
     var range: Int { self == .sadd ? 1_000_000_000 : 1000 }
 
-    /// `number` is called for each place that gets a random number.
+    /// `number` is called for each position that gets a random number.
     func words(_ number: () -> String) -> [String] {
         switch self {
         case .get, .set: [rawValue, "key:\(number())"] + (self == .set ? [Self.value] : [])
@@ -28,7 +28,7 @@ enum BenchmarkCommand: String, CaseIterable {
         }
     }
 
-    /// Sends one command after the other for `seconds`. They are made beforehand, because a pause between them would
+    /// Sends one command after the other for `seconds`. They are built beforehand, because a pause between them would
     /// let the servers catch up.
     func timings(seconds: Double, on pipe: RedisPipe) throws -> Timings {
         // An SADD or ZADD that is repeated changes nothing, so there are more of them than one connection can send.
@@ -44,7 +44,7 @@ enum BenchmarkCommand: String, CaseIterable {
         RedisBatch.batches(count: get.range) { number in set.words { padded(number) } }
     }
 
-    /// Deletes the list or set that a round has filled, so that each round begins alike.
+    /// Deletes the list or set that a round has filled, so that each round starts from the same state.
     static let cleanUp = RedisBatch(["DEL", "growing"])
 
     /// Writes a number with twelve digits, as redis-benchmark does.
@@ -107,7 +107,9 @@ enum ReplicatedLoad: String, CaseIterable {
             ["timeout", "300", "redis-benchmark"] + options.components(separatedBy: " ")
                 + command.words { "__rand_int__" }
         )
-        guard let rate = Self.rate(inCSV: output) else { throw BenchError("redis-benchmark has no rate: \(output)") }
+        guard let rate = Self.rate(inCSV: output) else {
+            throw BenchError("redis-benchmark reported no rate: \(output)")
+        }
         return rate
     }
 

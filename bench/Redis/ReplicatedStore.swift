@@ -1,9 +1,9 @@
-/// A store of keys with three copies, and the place where its clients connect.
+/// A key store with three replicas, and the node that its clients connect to.
 struct ReplicatedStore {
     enum Place: String, CaseIterable {
         /// The node that owns the keys, or the master.
         case owner
-        /// A node that passes commands on to the owner.
+        /// A node that forwards commands to the owner.
         case other
     }
 
@@ -34,12 +34,12 @@ struct ReplicatedStore {
         let link = try RedisLink(port: servers[0].port, timeoutMilliseconds: 30_000)
         _ = try link.call(["SET", "started", "1"])
         guard try link.call(["WAIT", "2", "20000"]) == ["2"] else {
-            throw BenchError("the replicas of \(peer.name) do not follow:\n\(servers[1].server.logTail())")
+            throw BenchError("the replicas of \(peer.name) did not sync:\n\(servers[1].server.logTail())")
         }
         return Self(name: peer.name, place: .owner, servers: .peer(servers))
     }
 
-    /// Starts three nodes of each program, and returns a store for each program and place.
+    /// Starts three nodes of each program, and returns a store for each binary and client location.
     static func start(_ programs: [Program], at places: [Place], threads: Int?, _ workspace: Workspace) throws -> [Self]
     {
         let clusters = try VencejoCluster.threeNodes("keys", of: programs, threads: threads, workspace)

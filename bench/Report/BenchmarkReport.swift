@@ -21,7 +21,7 @@ struct BenchmarkReport: Codable, Equatable, Sendable {
     var goals: [Goal] = []
     var timelines: [Timeline] = []
     var details: [Detail] = []
-    /// Broken thresholds and all other reasons for exit code 1.
+    /// Violated thresholds and all other reasons for exit code 1.
     var breaches: [String] = []
 
     /// The report as JSON. Keys are sorted, so that two reports can be compared line by line.

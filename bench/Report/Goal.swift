@@ -1,4 +1,4 @@
-/// A limit that a comparison must keep, and the measured value.
+/// A limit that a comparison must meet, and the measured value.
 struct Goal: Codable, Equatable, Sendable {
     var name: String
     /// A description of the limit.

@@ -72,8 +72,8 @@ enum Plot {
         return svg(out, height: bottom + 20, title: title)
     }
 
-    /// Draws rates over time. After a fault, the rate can be many times the usual one, so it is cut at three times the
-    /// rate before the fault. Otherwise the silence would not be visible.
+    /// Draws rates over time. After a fault, the rate can be many times the usual one, so it is clipped at three times
+    /// the rate before the fault. Otherwise the silence would not be visible.
     ///
     /// `end` is the end of the time axis, which several timelines can share.
     static func timeline(_ timeline: Timeline, to end: Double) -> String {

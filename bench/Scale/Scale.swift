@@ -8,7 +8,7 @@ struct Scale: ParsableCommand {
         discussion: """
             Resumes: all clients of a three-node cluster lose their connections, miss messages, and come back at once, \
             to the node that they were at (sticky) or to the next one (round-robin). Overload: all clients dial one \
-            node, which sends those away that it has no room for. Sharded Pub/Sub: as many publishers, to rooms of one \
+            node, which redirects those beyond its capacity. Sharded Pub/Sub: as many publishers, to rooms of one \
             partition and to rooms of all. Cases take turns within each round.
             """
     )
@@ -21,9 +21,9 @@ struct Scale: ParsableCommand {
     var missed = 50
     @Option(help: "Publishers to partitions.")
     var publishers = 24
-    @Option(help: "Bytes of a message.")
+    @Option(help: "Message size in bytes.")
     var size = 128
-    @Option(help: "Seconds of a round with publishes.")
+    @Option(help: "Seconds per round with publishes.")
     var seconds = 2.0
     @Option(help: "Rounds of each case.")
     var rounds = 5
@@ -189,7 +189,7 @@ struct ScaleSummary {
         let spread = rounds.last?.clients.map(String.init).joined(separator: "/") ?? ""
         line.remarks =
             "clients by node \(spread), all subscribed after \(format(median(rounds.map(\.seconds)) ?? 0)) s, "
-            + "\(rounds.map(\.redirected).reduce(0, +)) sent on in all rounds"
+            + "\(rounds.map(\.redirected).reduce(0, +)) redirected in all rounds"
         return line
     }
 

@@ -40,6 +40,6 @@ struct ProcessorShares {
         }
     }
 
-    /// Removes the groups. Their processes must have ended.
+    /// Removes the groups. Their processes must have exited.
     func remove() { for group in groups { ControlGroup.remove(group) } }
 }

@@ -2,7 +2,7 @@ import CPosixShims
 import Foundation
 import Glibc
 
-/// A server under test. It runs as a child process, logs to a file, and is killed when this process ends.
+/// A server under test. It runs as a child process, logs to a file, and is killed when this process exits.
 final class ServerProcess {
     let name: String
     let logPath: String
@@ -71,7 +71,7 @@ final class ServerProcess {
         }
     }
 
-    /// Kills the server with SIGKILL, and returns when it has ended.
+    /// Kills the server with SIGKILL, and returns when it has exited.
     func kill() {
         guard pid > 0 else { return }
         _ = Glibc.kill(pid, SIGKILL)
@@ -93,7 +93,7 @@ final class ServerProcess {
         _ = Glibc.kill(pid, number)
     }
 
-    /// True if the server is running. Reaps the process if it has ended.
+    /// True if the server is running. Reaps the process if it has exited.
     var isRunning: Bool {
         guard pid > 0 else { return false }
         var status: Int32 = 0
@@ -172,7 +172,7 @@ func findExecutable(_ name: String) -> String? {
     return nil
 }
 
-/// The running child processes, in a table that a signal handler can read.
+/// The running child processes, in a list that a signal handler can read.
 enum ChildProcesses {
     private static let capacity = 64
     // Safe: only one thread adds and removes, and the signal handler only reads whole words.
@@ -199,7 +199,7 @@ enum ChildProcesses {
         for slot in 0..<capacity where table[slot] != 0 { _ = Glibc.kill(table[slot], SIGKILL) }
     }
 
-    /// Kills the child processes at exit, and on signals that end this process. Called on the main thread only.
+    /// Kills the child processes at exit, and on signals that terminate this process. Called on the main thread only.
     static func installCleanUp() {
         guard !isInstalled else { return }
         isInstalled = true

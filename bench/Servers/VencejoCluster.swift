@@ -20,7 +20,7 @@ final class VencejoCluster {
         return access(String(candidate), X_OK) == 0 ? String(candidate) : nil
     }
 
-    /// The place where a node runs.
+    /// Where a node runs.
     struct Place {
         var host = loopbackHost
         /// The command that starts the node's program there, such as nsenter.
@@ -82,7 +82,7 @@ final class VencejoCluster {
         let deadline = Clock.now() + UInt64(seconds * 1e9)
         while !AdminPort.isReady(file.nodes[index]) {
             guard servers[index].isRunning else {
-                throw BenchError("node \(servers[index].name) ended at its start:\n\(servers[index].logTail())")
+                throw BenchError("node \(servers[index].name) exited during startup:\n\(servers[index].logTail())")
             }
             guard Clock.now() < deadline else {
                 throw BenchError("node \(servers[index].name) is not ready:\n\(servers[index].logTail())")

@@ -10,7 +10,7 @@ final class Workspace {
         isKept = keep
         let base = ProcessInfo.processInfo.environment["TMPDIR"] ?? "/tmp"
         var template = Array("\(base)/vencejo-bench-XXXXXX".utf8CString)
-        guard let made = mkdtemp(&template) else { throw BenchError("cannot make a directory in \(base)") }
+        guard let made = mkdtemp(&template) else { throw BenchError("cannot create a directory in \(base)") }
         path = String(cString: made)
     }
 

@@ -11,7 +11,7 @@ import Testing
 struct CompareTests {
     // MARK: Schedule
 
-    @Test("every target gets every round of every load, and each round begins with another target")
+    @Test("every target gets every round of every load, and each round starts with a different target")
     func schedule() {
         let schedule = CompareSchedule(
             workloads: CompareWorkload.allCases,
@@ -49,7 +49,7 @@ struct CompareTests {
         if owners >= 2 * masters, masters > 0 {
             #expect(steps.first?.target == .cluster)
             for (one, next) in zip(steps, steps.dropFirst()) {
-                #expect(one.target == .cluster || next.target == .cluster, "masters' kills are apart")
+                #expect(one.target == .cluster || next.target == .cluster, "master kills are spread out")
             }
         }
     }
@@ -89,7 +89,7 @@ struct CompareTests {
         return (history, FinalLogs(logs: [ReplicaLog(room: 1, replica: 1, epoch: 2, entries: entries)]))
     }
 
-    @Test("a message that Redis showed and then lost counts as withdrawn, and breaks no promise")
+    @Test("a message that Redis showed and then lost counts as withdrawn, and breaks no guarantee")
     func withdrawn() {
         var (history, logs) = failover(acknowledged: nil)
         #expect(RedisFailoverHistory.join(&history, &logs) == 1)
@@ -230,7 +230,7 @@ struct CompareTests {
         #expect(goals.allSatisfy { $0.isMet == nil && $0.verdict == "not measured" }, "nothing is invented")
     }
 
-    @Test("a load that broke off is told, with the reason, and fails the run")
+    @Test("an aborted load is reported with the reason, and fails the run")
     func brokenOff() {
         var results = results()
         results.guaranteed[.cluster] = nil
@@ -257,18 +257,18 @@ struct CompareTests {
         #expect(!Thresholds().breaches(of: [line]).isEmpty)
     }
 
-    @Test("what the server refused is not lost, what it took and did not deliver is")
+    @Test("a refused message does not count as lost, but an accepted and undelivered one does")
     func refused() {
         var counter = DeliveryCounter()
         for number in [1, 2, 4, 6] { counter.receive(UInt64(number)) }
         #expect(counter.total(through: 8).lost == 4)
         #expect(counter.total(through: 8, except: [3, 8]).lost == 2)
-        #expect(counter.total(through: 8, except: [4]).lost == 4, "it came all the same")
+        #expect(counter.total(through: 8, except: [4]).lost == 4, "it arrived anyway")
     }
 
     // MARK: Targets
 
-    @Test("the targets are met or not met by the figures, at their limits too")
+    @Test("the figures decide whether targets are met, including at the boundaries")
     func goals() throws {
         var results = results()
         var goals = Goal.comparing(summary(results).measurements)
@@ -309,7 +309,7 @@ struct CompareTests {
         #expect(goals[0].measured == 0.84 && goals[0].remarks.contains("INCR"))
     }
 
-    @Test("a scenario's name tells what differs between the loads of a run")
+    @Test("a scenario's name shows what differs between the loads of a run")
     func shapes() {
         func names(_ shapes: [RedisCommands.Shape]) -> [String] {
             shapes.map { RedisCommands.scenario(.set, $0, among: shapes) }
@@ -326,7 +326,7 @@ struct CompareTests {
         #expect(names([shape(1, 32), shape(1, 4096)])[1].hasSuffix("pipeline, 4096 bytes"))
     }
 
-    @Test("cache hit, miss and direct reads, and every command with a target, go out as RESP in any depth")
+    @Test("cache hit, miss and direct reads, and every command with a target, encode as RESP at any pipeline depth")
     func cacheWorkloads() throws {
         let names = Set(RedisWorkload.allCases.filter(\.hasTarget).map(\.rawValue))
         #expect(names == ["SET", "GET", "INCR", "LPUSH", "HSET", "XADD", "PUBLISH"])
@@ -382,7 +382,7 @@ struct ProfileTests {
         )
     }
 
-    @Test("each profile has commands that this program takes", arguments: 0..<12)
+    @Test("each profile has commands that this program accepts", arguments: 0..<12)
     func commands(_ index: Int) throws {
         let profile = Profile.all[index]
         let listed = try #require(List.tables()[1].rows.first { $0[0] == profile.name })

@@ -10,7 +10,7 @@ struct DeliveryCounterTests {
         return counter.total(through: last)
     }
 
-    @Test("messages in order are delivered and nothing else")
+    @Test("messages that arrive in order count only as delivered")
     func inOrder() {
         #expect(count(Array(1...1000), through: 1000) == DeliveryCounts(delivered: 1000))
     }
@@ -21,12 +21,12 @@ struct DeliveryCounterTests {
         #expect(count([], through: 3) == DeliveryCounts(lost: 3))
     }
 
-    @Test("a message that comes a second time is a duplicate")
+    @Test("a message that arrives twice is a duplicate")
     func duplicated() {
         #expect(count([1, 2, 2, 3, 1], through: 3) == DeliveryCounts(delivered: 3, duplicated: 2))
     }
 
-    @Test("a message that comes late is reordered and not lost")
+    @Test("a message that arrives late is reordered and not lost")
     func reordered() {
         #expect(count([1, 3, 2, 4], through: 4) == DeliveryCounts(delivered: 4, reordered: 1))
         #expect(
@@ -34,7 +34,7 @@ struct DeliveryCounterTests {
         )
     }
 
-    @Test("any sequence is accounted for exactly, as a slow and simple count has it")
+    @Test("the counts match a naive reference implementation for any sequence")
     func anySequence() {
         var random = SystemRandomNumberGenerator()
         for _ in 0..<300 {

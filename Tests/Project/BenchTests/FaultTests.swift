@@ -4,7 +4,7 @@ import Testing
 
 @testable import bench
 
-@Suite("The matrix of faults")
+@Suite("The fault matrix")
 struct FaultTests {
     @Test("every cell cuts what its name says, and nothing else")
     func drops() {
@@ -25,7 +25,7 @@ struct FaultTests {
         #expect(split.allSatisfy { [4, 0].contains($0.from) != [4, 0].contains($0.to) })
     }
 
-    @Test("the rules of a node drop what is for it, replace all earlier ones, and end with none")
+    @Test("a node's rules drop its inbound packets, replace all earlier rules, and can be cleared")
     func rules() {
         let hosts = ["10.77.0.1", "10.77.0.2", "10.77.0.3"]
         let drops = [FaultNetwork.Drop(from: 0, to: 1), FaultNetwork.Drop(from: 2, to: 1, percent: 20)]
@@ -51,7 +51,7 @@ struct FaultTests {
         #expect(percentile(100, of: [3, 1, 2]) == 3)
     }
 
-    @Test("what nodes recorded is counted by its kind")
+    @Test("node events are counted by kind")
     func incidents() {
         var count = IncidentCount()
         for (kind, text) in [
@@ -76,7 +76,7 @@ struct FaultTests {
         #expect(NodeStatus.ownershipsWon(in: "nothing") == nil)
     }
 
-    @Test("a placement has settled when every node has what it gives it, and nothing else")
+    @Test("a placement has settled when every node has exactly its assigned replicas")
     func settled() throws {
         func status(
             _ node: String,
@@ -110,7 +110,7 @@ struct FaultTests {
         #expect(change.moved == 1 && change.replicas == 2 && change.share == 0.5 && change.mostToMean == 1)
     }
 
-    @Test("an isolated node that acknowledges, refuses for good or says nothing is found out")
+    @Test("an isolated node that acknowledges, refuses permanently or stays silent is detected")
     func isolation() {
         var finding = IsolationProbe.Finding()
         finding.degradedAfter = 1.7

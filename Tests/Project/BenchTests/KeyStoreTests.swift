@@ -12,14 +12,14 @@ struct KeyStoreTests {
         #expect((command as? RedisCommands)?.nodes == 3)
     }
 
-    @Test("a list of names is taken in any case, and refused if one is unknown")
+    @Test("a list of names is case-insensitive, and rejected if one is unknown")
     func choice() {
         #expect(Choice<BenchmarkCommand>(argument: "set,GET")?.cases == [.set, .get])
         #expect(Choice<BenchmarkCommand>(argument: "GET,GOT") == nil)
         #expect(Choice<BenchmarkCommand>(argument: "") == nil)
     }
 
-    @Test("latency is judged from above and a rate from below, by the median of the rounds' ratios to Redis")
+    @Test("latency has an upper bound and a rate a lower bound, on the median per-round ratio to Redis")
     func replicatedGoals() {
         var table = ReplicatedTable(others: ["redis", "valkey"])
         let rounds: [String: [Double]] = ["vencejo": [15, 30, 90], "redis": [10, 60, 30], "valkey": [15, 30, 90]]
@@ -66,7 +66,7 @@ struct KeyStoreTests {
         #expect(use.cells == [200, 400, 300, 1.8].map(format))
     }
 
-    @Test("the rate of redis-benchmark is found behind its warnings, unless the run was too short to have one")
+    @Test("the rate of redis-benchmark is found after its warnings, unless the run was too short to have one")
     func rate() {
         let head = "WARNING: Could not fetch server CONFIG\n\"test\",\"rps\",\"avg_latency_ms\"\n"
         #expect(ReplicatedLoad.rate(inCSV: head + "\"GET key\",\"74271.5\",\"0.3\"\n") == 74271.5)

@@ -74,7 +74,7 @@ struct PageTests {
         #expect(read == report)
     }
 
-    @Test("the page is well-formed, loads nothing from elsewhere, and shows every line and verdict")
+    @Test("the page is well-formed, loads no external resources, and shows every line and verdict")
     func page() throws {
         let page = HTMLReport.page(report())
         for outside in ["http:", "https:", "src=", "<link", "@import", "url("] {
@@ -91,7 +91,7 @@ struct PageTests {
         #expect(unbalanced(page).isEmpty, "\(unbalanced(page))")
     }
 
-    /// Elements that are opened and not closed in their place; the page is written as XML, apart from its first line.
+    /// Elements that are not properly closed. Apart from its first line, the page is XML.
     private func unbalanced(_ page: String) -> [String] {
         var open: [String] = []
         var wrong: [String] = []
@@ -125,7 +125,7 @@ struct PageTests {
         #expect(rates.filter { $0 > 0 } == [10, 10, 20])
         #expect(rates[0] == 10 && rates[9] == 10 && rates[10] == 20)
         let short = Timeline.rates(of: [fault], around: fault, until: fault + 2_050_000_000)
-        #expect(short.count == 30, "what was not waited for is no silence")
+        #expect(short.count == 30, "time after the load stops is not a silence")
     }
 
     @Test("plots stay within their frame, whatever the values are", arguments: [0.0, 1e-9, 1, 1e12, .infinity])

@@ -10,7 +10,7 @@ struct ProtocolTests {
         try Array(text.utf8).withUnsafeBytes(body)
     }
 
-    @Test("a payload has the wanted size, is JSON, and its number is found in it")
+    @Test("a payload has the requested size, is JSON, and its number is found in it")
     func payload() throws {
         for (number, size) in [(UInt64(1), 128), (.max, 1000), (0x1234_5678_9abc_def0, 1)] {
             var bytes: [UInt8] = []
@@ -25,7 +25,7 @@ struct ProtocolTests {
         }
     }
 
-    @Test("a payload that is cut short has no number")
+    @Test("a truncated payload has no number")
     func truncatedPayload() {
         var bytes: [UInt8] = []
         Payload.append(7, size: 64, to: &bytes)
@@ -35,7 +35,7 @@ struct ProtocolTests {
         }
     }
 
-    @Test("server frames of every length form are cut, and incomplete ones waited for")
+    @Test("server frames are split with every length encoding, and incomplete ones are deferred")
     func webSocketFrames() throws {
         for size in [0, 1, 125, 126, 65_535, 65_536, 70_000] {
             var frame: [UInt8] = [0x81]
@@ -61,7 +61,7 @@ struct ProtocolTests {
         }
     }
 
-    @Test("RESP values are cut, and incomplete ones waited for")
+    @Test("RESP values are split, and incomplete ones are deferred")
     func respValues() throws {
         for text in [
             "+OK\r\n", ":12\r\n", "$-1\r\n", "$3\r\nabc\r\n", "*3\r\n$7\r\nmessage\r\n$1\r\nr\r\n$2\r\nhi\r\n",
@@ -78,7 +78,7 @@ struct ProtocolTests {
         #expect(throws: BenchError.self) { try with("GET") { try Cut.first(.resp, in: $0) } }
     }
 
-    @Test("NATS messages are cut, and pings told from them")
+    @Test("NATS messages are split and distinguished from pings")
     func nats() throws {
         let message = "MSG room 1 5\r\na\r\nbc\r\n"
         let cut = try #require(try with(message + "PING\r\n") { try Cut.first(.nats, in: $0) })
@@ -91,7 +91,7 @@ struct ProtocolTests {
         #expect(throws: BenchError.self) { try with("MSG room 1 x\r\n") { try Cut.first(.nats, in: $0) } }
     }
 
-    @Test("replies in Protobuf are told apart, and a compressed frame says that it is one")
+    @Test("Protobuf replies are classified, and compressed frames are flagged")
     func encodings() throws {
         // Lengths of one byte and of two; a push has no id.
         let connect: [UInt8] = [5, 0x08, 1, 0x2A, 1, 0]
@@ -109,7 +109,7 @@ struct ProtocolTests {
         #expect(try frame.withUnsafeBytes { try Cut.first(.webSocket, in: $0) }?.isDeflated == true)
     }
 
-    @Test("a filler of words has the wanted size, differs from message to message, and keeps the number")
+    @Test("a filler of words has the requested size, differs from message to message, and keeps the number")
     func words() {
         var messages: Set<[UInt8]> = []
         for number in 1...50 as ClosedRange<UInt64> {
@@ -138,7 +138,7 @@ struct ProtocolTests {
         }
     }
 
-    @Test("answers to publishes are told apart")
+    @Test("publish replies are classified")
     func publishReplies() {
         func read(_ text: String) -> PublishReply? { with(text) { PublishReply($0) } }
         #expect(read(#"{"id":7,"publish":{"offset":31,"epoch":"abc"}}"#)?.outcome == .acknowledged(offset: 31))
@@ -185,12 +185,12 @@ struct ProtocolTests {
         #expect(owner(#"{"nodes":[{"id":"ab","name":"n1"}],"partitions":[{"id":0,"leader":"ab"}]}"#) == 0)
         #expect(owner(#"{"partitions":[{"id":0,"owner":"n1","replicas":["n1","n2"]}]}"#) == 0)
         #expect(owner(#"{"partitions":[{"id":0,"owner":null}]}"#) == nil)
-        // Behind the partitions of rooms come those of keys, which hold no rooms.
+        // Key partitions follow the room partitions, and hold no rooms.
         #expect(owner(#"{"partitions":[{"id":0,"owner":"n1"},{"id":1,"owner":"n2"}]}"#) == 0)
         #expect(owner("not JSON") == nil)
     }
 
-    @Test("an HTTP answer is read whole or in chunks")
+    @Test("an HTTP response is read whole or in chunks")
     func httpAnswers() {
         let plain = AdminPort.parse(Array("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi".utf8))
         #expect(plain?.status == 200 && plain?.body == Data("hi".utf8))

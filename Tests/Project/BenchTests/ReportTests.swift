@@ -31,7 +31,7 @@ struct ReportTests {
         )
     }
 
-    @Test("a report survives JSON")
+    @Test("a report round-trips through JSON")
     func json() throws {
         let report = sample()
         let text = try report.json()
@@ -40,7 +40,7 @@ struct ReportTests {
         #expect(try read.json() == text)
     }
 
-    @Test("Markdown has one row a measurement, escaped, with as many cells as the header")
+    @Test("Markdown has one row per measurement, escaped, with as many cells as the header")
     func markdown() {
         let lines = sample().markdown().split(separator: "\n").filter { $0.hasPrefix("|") }
         #expect(lines.count == 4)
@@ -51,7 +51,7 @@ struct ReportTests {
         #expect(lines[3].contains("a \\| b"))
     }
 
-    @Test("the table lines up and leaves out what nobody measured")
+    @Test("the table lines up and omits what was not measured")
     func table() {
         let text = sample().text()
         #expect(text.contains("scenario"))
@@ -109,12 +109,12 @@ struct ReportTests {
         #expect(ours.rateRatioToRedis == 2)
     }
 
-    @Test("nothing is broken without thresholds and loss")
+    @Test("a run without thresholds or loss passes")
     func clean() {
         #expect(Thresholds().breaches(of: sample().measurements).isEmpty)
     }
 
-    @Test("each threshold is broken by a worse figure and kept by a better one", arguments: 0..<5)
+    @Test("each threshold fails on a worse figure and passes on a better one", arguments: 0..<5)
     func threshold(number: Int) {
         let cases: [(broken: Thresholds, kept: Thresholds)] = [
             (Thresholds(maxCPURatio: 0.7), Thresholds(maxCPURatio: 0.8)),
@@ -129,12 +129,12 @@ struct ReportTests {
         #expect(cases[number].kept.breaches(of: measurements).isEmpty)
     }
 
-    @Test("a threshold for which nothing was measured is broken")
+    @Test("a threshold for which nothing was measured fails")
     func unmeasured() {
         #expect(Thresholds(maxSilenceMilliseconds: 1000).breaches(of: sample().measurements).count == 1)
     }
 
-    @Test("anything lost, duplicated or reordered breaks the run")
+    @Test("anything lost, duplicated or reordered fails the run")
     func lossBreaks() {
         for change in [\DeliveryCounts.lost, \.duplicated, \.reordered] {
             var measurements = sample().measurements

@@ -49,7 +49,7 @@ import Testing
         #expect(!methods.isEmpty && methods.sorted() == paths.sorted())
     }
 
-    @Test("README's commands, files and subcommands are there")
+    @Test("README's commands, files and subcommands exist")
     func readme() throws {
         let text = try Checkout.text("README.md")
         for file in ["docs/reference/semantics.md", "ARCHITECTURE.md", "cluster.toml"] {

@@ -1,6 +1,6 @@
 /// The layers of the package. `ARCHITECTURE.md` shows the same table, and a test compares them.
 ///
-/// A target imports targets of lower layers only. Pure targets know no I/O, no clock, no randomness and no tasks.
+/// A target imports targets of lower layers only. Pure targets use no I/O, no clock, no randomness and no tasks.
 struct Layer {
     let level: Int
     let isPure: Bool

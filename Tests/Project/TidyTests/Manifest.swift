@@ -10,8 +10,8 @@ struct ManifestTarget {
     let dependencies: [String]
 }
 
-/// Reads the parts of `Package.swift` that these tests need. It is text, not a parser: the manifest keeps to the few
-/// forms that this knows.
+/// Reads the parts of `Package.swift` that these tests need. It only matches text, so the manifest must keep to the few
+/// forms recognized here.
 enum Manifest {
     static func targets() throws -> [ManifestTarget] {
         let lines = try Checkout.text("Package.swift")

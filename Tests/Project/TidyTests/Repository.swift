@@ -35,7 +35,7 @@ struct SourceFile: Sendable {
     /// Relative to the package's root.
     let path: String
     let lines: [String]
-    /// The lines without comments and without what stands in string literals.
+    /// The lines without comments or the contents of string literals.
     let code: [String]
 
     init(path: String, text: String) {

@@ -31,8 +31,8 @@ import Testing
             let names = part.prefix { $0 != "]" }.split(separator: ",").map { $0.filter { !"\" ".contains($0) } }
             for name in names { #expect(["libssl-dev", "liblz4-dev", "zlib1g-dev"].contains(name), "\(name)") }
         }
-        // The unsafe flags concern code generation, and that the language's own runtime is part of the program.
-        // None of them are there for packages that depend on this one.
+        // The unsafe flags only affect code generation and link the Swift runtime statically. They are omitted when
+        // this package is a dependency.
         #expect(manifest.components(separatedBy: "unsafeFlags").count == 3)
         #expect(manifest.contains("isDependency ? [] : [.unsafeFlags(flags, .when(configuration: configuration))]"))
         for flags in [
@@ -81,7 +81,7 @@ import Testing
         for layer in Layer.all { #expect(names.contains(layer.target), "\(layer.target) is not in the manifest") }
     }
 
-    @Test("ARCHITECTURE.md shows the layers as the tests know them")
+    @Test("ARCHITECTURE.md shows the layers that the tests enforce")
     func architecture() throws {
         guard Repository.exists("ARCHITECTURE.md") else {
             Issue.record("ARCHITECTURE.md is missing; it shows this table:\n\(Layer.table)")
@@ -126,7 +126,7 @@ private func isProof(_ target: String) -> Bool {
         }
     }
 
-    @Test("a target imports only what the manifest says that it depends on")
+    @Test("a target imports only its declared dependencies")
     func declared() throws {
         let own = Set(Layer.all.map(\.target))
         var declared: [String: Set<String>] = [:]
@@ -141,7 +141,7 @@ private func isProof(_ target: String) -> Bool {
         }
     }
 
-    @Test("nothing but Sources/Server/Node/RedisMode knows the Redis adapter")
+    @Test("only Sources/Server/Node/RedisMode uses the Redis adapter")
     func redisAdapter() throws {
         let adapter: Set<String> = ["RedisAdapter", "RedisBackplane", "RedisTakeover"]
         var users: Set<String> = []
@@ -156,10 +156,10 @@ private func isProof(_ target: String) -> Bool {
         )
     }
 
-    @Test("with VENCEJO_WITHOUT_REDIS the package has no Redis adapter, and all else as before")
+    @Test("with VENCEJO_WITHOUT_REDIS the package has no Redis adapter, and is otherwise unchanged")
     func withoutRedis() throws {
         func targets(_ environment: [String: String]) throws -> [String: [String: Any]] {
-            // SwiftPM keeps a lock for each path: always the same one.
+            // SwiftPM keeps a lock for each path, so always use the same path.
             let scratch = Repository.root.appending(path: ".build/dump")
             let swift = Process()
             swift.executableURL = URL(filePath: "/usr/bin/env")
@@ -203,7 +203,7 @@ private func isProof(_ target: String) -> Bool {
 }
 
 @Suite struct CodeTests {
-    /// What a pure target must not say, as a regular expression, with the reason.
+    /// What a pure target must not contain, as a regular expression, with the reason.
     private static let banned: [(pattern: String, reason: String)] = [
         (#"\bDate\("#, "time is an input"),
         (#"\b(ContinuousClock|SuspendingClock|DispatchTime|clock_gettime)\b"#, "time is an input"),
@@ -264,7 +264,7 @@ private func isProof(_ target: String) -> Bool {
         }
     }
 
-    @Test("what the compiler does not check has a comment that says why it is right")
+    @Test("code that bypasses compiler checks has a comment on why it is safe")
     func unchecked() throws {
         for file in try Repository.swiftFiles() {
             for (index, line) in file.code.enumerated()
@@ -298,7 +298,7 @@ private func isProof(_ target: String) -> Bool {
 }
 
 @Suite struct SourceFileTests {
-    @Test("code is seen without comments and strings, line by line")
+    @Test("comments and strings are stripped from code, preserving lines")
     func stripping() {
         let text = """
             import A // print(

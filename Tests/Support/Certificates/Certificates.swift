@@ -1,9 +1,9 @@
 import Foundation
 
-/// A CA, and certificates for a server at 127.0.0.1 and for a client, made by the `openssl` program in a
-/// directory of their own, which goes with this.
+/// A CA, and certificates for a server at 127.0.0.1 and for a client, created by `openssl` in a temporary directory
+/// that is removed with this object.
 package final class Certificates: Sendable {
-    /// `openssl` refused, or is not there.
+    /// `openssl` failed or is not installed.
     struct Refused: Error {
         let arguments: [String]
     }

@@ -2,7 +2,7 @@ import Glibc
 import Testing
 
 /// How much work the tests do. They are quick by default, because every change waits for them. With
-/// `VENCEJO_THOROUGH=1`, random tests take more seeds and rounds, and the long runs take part.
+/// `VENCEJO_THOROUGH=1`, random tests use more seeds and rounds, and the long runs are included.
 public enum Effort {
     fileprivate static let isThorough = getenv("VENCEJO_THOROUGH") != nil
 

@@ -5,14 +5,13 @@ import Testing
 /// Runs each test on a thread of its own instead of the shared pool, which has one thread per processor: a test that
 /// waits in a system call, or computes for minutes, would otherwise hold up every other test of the process.
 public struct OwnThread: SuiteTrait, TestTrait, TestScoping {
-    /// Added to the thread's nice value (setpriority(2)): above 0 it leaves the processors to tests that wait for
-    /// something.
+    /// Added to the thread's nice value (setpriority(2)): a positive value yields the CPU to tests that mostly wait.
     let nice: Int32
 
-    /// A suite's trait holds for each of its tests.
+    /// A suite's trait applies to each of its tests.
     public var isRecursive: Bool { true }
 
-    /// Runs one case of a test with an executor that lives as long.
+    /// Runs one test case on an executor that lasts for that case.
     public func provideScope(
         for test: Test,
         testCase: Test.Case?,
@@ -28,7 +27,7 @@ public struct OwnThread: SuiteTrait, TestTrait, TestScoping {
 extension Trait where Self == OwnThread {
     /// A thread for each test.
     public static var ownThread: OwnThread { OwnThread(nice: 0) }
-    /// A thread for each test, behind (above 0) those that are waiting for something.
+    /// A thread for each test. A positive value gives it a lower priority than tests that mostly wait.
     public static func ownThread(nice: Int32) -> OwnThread { OwnThread(nice: nice) }
 }
 
@@ -42,7 +41,7 @@ public final class ThreadExecutor: TaskExecutor {
     private let state = Lock(State())
     private let wake: Semaphore
 
-    /// Starts the thread; `stop` ends it.
+    /// Starts the thread, which runs until `stop`.
     public init(nice: Int32 = 0) {
         wake = Semaphore()
         let executor = Unmanaged.passRetained(self)
@@ -57,14 +56,14 @@ public final class ThreadExecutor: TaskExecutor {
     public func enqueue(_ job: consuming ExecutorJob) {
         let job = UnownedJob(job)
         // The runtime does not retain an executor for this call. The thread may be awake, run the job to the end of its
-        // test and release the executor, all before this function has come to its last line.
+        // test and release the executor, all before this function returns.
         let retained = Unmanaged.passRetained(self)
         defer { retained.release() }
         state.withLock { $0.jobs.append(job) }
         wake.post()
     }
 
-    /// The thread ends when it has run what it was given.
+    /// The thread exits once it has run all queued jobs.
     public func stop() {
         state.withLock { $0.isStopped = true }
         wake.post()
@@ -96,7 +95,7 @@ public final class ThreadExecutor: TaskExecutor {
             }
             for job in jobs { job.runSynchronously(on: asUnownedTaskExecutor()) }
             if isStopped && jobs.isEmpty { return }
-            // What came meanwhile, or in the same breath as the stop, has posted too, or is looked for now.
+            // A job queued meanwhile, or together with the stop, has either posted the semaphore or is found now.
             if isStopped { wake.post() }
         }
     }

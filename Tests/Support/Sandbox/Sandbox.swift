@@ -1,6 +1,6 @@
 import Glibc
 
-/// Takes newer system calls from threads, as the sandboxes of older containers do: by seccomp(2).
+/// Blocks newer system calls with seccomp(2), as older container sandboxes do.
 package enum Sandbox {
     private struct Instruction {
         var code: UInt16
@@ -14,7 +14,7 @@ package enum Sandbox {
         var instructions: UnsafeMutablePointer<Instruction>?
     }
 
-    // `@unchecked`: the thread that waits for it looks at the outcome when the other has ended.
+    // `@unchecked`: the waiting thread reads the outcome only after the other thread has exited.
     private final class Job<T>: @unchecked Sendable {
         let body: () throws -> T
         var outcome: Result<T, any Error>?
@@ -54,7 +54,7 @@ package enum Sandbox {
     }
 
     private static func restrict() -> Bool {
-        // Variadic in C, which Swift does not call.
+        // Variadic in C, which Swift cannot call.
         typealias Control = @convention(c) (Int32, UInt, UInt, UInt, UInt) -> Int32
         let control = unsafeBitCast(dlsym(nil, "prctl")!, to: Control.self)
         let (noNewPrivileges, setFilter, filterMode) = (Int32(38), Int32(22), UInt(2))

@@ -30,7 +30,7 @@ extension RealProcesses {
             return signed + "." + encoded(signature)
         }
 
-        @Test("vencejo explain says what a node does with the same token")
+        @Test("vencejo explain agrees with the node's decision for the same token")
         func explain() async throws {
             let sections = """
                 default_access = "deny"
@@ -58,7 +58,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a revoked token from a clock that is ahead is refused by other nodes, too, and a later one is not")
+        @Test("all nodes refuse a revoked token issued by a fast clock, and accept a later one")
         func postdatedToken() async throws {
             try await ProcessCluster.run(options(nodes: 2)) { cluster in
                 try await cluster.startAndAwaitReady()
@@ -110,7 +110,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "a node beyond loopback refuses plaintext with tls.required, and Redis clients without a password",
+            "a public listener refuses plaintext with tls.required, and Redis clients without a password",
             .enabled(if: Namespaces.areMissing == nil, "\(Namespaces.areMissing ?? "")"),
             .enabled(
                 if: Certificates.canBeMade && installed("curl") != nil && installed("redis-cli") != nil,
@@ -125,7 +125,7 @@ extension RealProcesses {
             tls = { certificates = ["server.crt"], keys = ["server.key"], required = true }
             node = [{ id = "a", data_dir = "data", host = "192.0.2.1", resp_port = 0, cluster_port = 7079 }]
             """.write(toFile: certificates.path("cluster.toml"), atomically: true, encoding: .utf8)
-            // The address exists in this namespace only, whose processes end with the shell.
+            // The address exists in this namespace only, whose processes exit with the shell.
             let script = """
                 cd "$1" && ip link set lo up && ip address add 192.0.2.1/32 dev lo || exit
                 "$0" serve --node a &

@@ -74,7 +74,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("denials, exceeded rates and unanswered pings are recorded, from every kind of client")
+        @Test("denials, exceeded rate limits and unanswered pings are recorded, from every kind of client")
         func denials() async throws {
             let sections = """
                 [admin]

@@ -10,7 +10,7 @@ import Testing
 @testable import vencejo
 
 extension RealProcesses {
-    /// `[tls]`: other people's clients speak TLS with a node.
+    /// `[tls]`: third-party clients connect to a node over TLS.
     @Suite(.enabled(if: Certificates.canBeMade, "needs openssl")) struct ClientTLSTests {
         private func options(_ certificates: Certificates, _ keys: String = "") -> ProcessCluster.Options {
             var options = ProcessCluster.Options()
@@ -25,7 +25,7 @@ extension RealProcesses {
             return options
         }
 
-        /// Returns the name in the certificate that a client sees which asks for `host`.
+        /// Returns the name in the certificate served to a client that requests `host`.
         private func subject(_ port: Int, host: String) async throws -> String {
             let result = try await Executable.run(
                 "/bin/sh",
@@ -35,7 +35,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "curl, redis-cli and a page's SDK use TLS on the ports that clients without it use, too",
+            "curl, redis-cli and an SDK use TLS on the same ports as plaintext clients",
             .enabled(if: installed("curl") != nil && installed("redis-cli") != nil, "needs curl and redis-cli"),
             .timeLimit(.minutes(3))
         )
@@ -45,11 +45,11 @@ extension RealProcesses {
             try await ProcessCluster.run(options(certificates)) { cluster in
                 try await cluster.startAndAwaitReady()
                 let node = cluster.nodes[0]
-                let authority = certificates.path("ca.crt")
+                let caFile = certificates.path("ca.crt")
                 func publish(_ scheme: String, _ data: String) async throws -> String {
                     let address = "\(scheme)://127.0.0.1:\(node.gateway)/api/publish"
                     let body = #"{"channel":"news","data":\#(data)}"#
-                    let arguments = ["-sS", "--cacert", authority, address, "-d", body]
+                    let arguments = ["-sS", "--cacert", caFile, address, "-d", body]
                     return try await Executable.run("/usr/bin/curl", arguments).lines.joined()
                 }
                 #expect(try await publish("https", "1").contains("\"offset\":1"))
@@ -59,7 +59,7 @@ extension RealProcesses {
                     let port = ["-p", String(node.resp)]
                     return try await Executable.run("/usr/bin/redis-cli", port + arguments).lines.joined(separator: " ")
                 }
-                let tls = ["--tls", "--cacert", authority]
+                let tls = ["--tls", "--cacert", caFile]
                 let large = String(repeating: "0123456789", count: 12_000)
                 #expect(try await redis(tls + ["SET", "key", large]) == "OK")
                 for options in [tls, []] {
@@ -70,24 +70,24 @@ extension RealProcesses {
                     #expect(count.first?.contains("120001") == true, "\(count)")
                 }
 
-                // Most of this input waits while the node carries out what came before it.
+                // Most of this input is buffered while the node executes earlier commands.
                 let pipeline = """
                     import socket, ssl
-                    context = ssl.create_default_context(cafile="\(authority)")
+                    context = ssl.create_default_context(cafile="\(caFile)")
                     raw = socket.create_connection(("127.0.0.1", \(node.resp)), 20)
                     client = context.wrap_socket(raw, server_hostname="127.0.0.1")
                     value = b"x" * 1000
                     client.sendall(b"".join(b"SET p%d %s\\r\\n" % (n, value) for n in range(5000)))
                     answers = b""
                     while len(answers) < 5 * 5000: answers += client.recv(65536)
-                    client.unwrap()  # Waits until the node says that it has ended, too.
+                    client.unwrap()  # Waits for the node's close_notify.
                     print(answers == b"+OK\\r\\n" * 5000)
                     """
                 #expect(try await Executable.run("/usr/bin/python3", ["-c", pipeline]).lines == ["True"])
 
                 guard Python.has("centrifuge") else { return }
                 let address = "wss://127.0.0.1:\(node.gateway)/connection/websocket"
-                let environment = ["SSL_CERT_FILE": authority]
+                let environment = ["SSL_CERT_FILE": caFile]
                 try await Python.with("centrifuge_recover.py", [address, "news"], environment: environment) {
                     _,
                     lines in
@@ -134,14 +134,14 @@ extension RealProcesses {
             }
         }
 
-        @Test("an import reaches nodes over TLS, by itself where they require it", .timeLimit(.minutes(3)))
+        @Test("an import reaches nodes over TLS, automatically where they require it", .timeLimit(.minutes(3)))
         func imports() async throws {
             let certificates = try Certificates()
             try certificates.issue("other", "subjectAltName=DNS:other.example")
             try await ProcessCluster.run(options(certificates)) { cluster in
                 try await cluster.startAndAwaitReady()
                 let path = cluster.configurationPath + ".aof"
-                // More than a record of TLS.
+                // Larger than one TLS record.
                 let value = String(repeating: "x", count: 100_000)
                 let commands = (1...50).map { "*3\r\n$3\r\nSET\r\n$2\r\nk\($0 % 10)\r\n$100000\r\n\(value)\r\n" }
                 try commands.joined().write(toFile: path, atomically: true, encoding: .utf8)
@@ -189,7 +189,7 @@ extension RealProcesses {
             #expect(try endpoint("127.0.0.1", required: true)?.tls == nil)
         }
 
-        @Test("one Redis client too many is closed without a word in plain text, which it may not expect")
+        @Test("a Redis client over the limit is closed without a plaintext error, since it may expect TLS")
         func surplus() async throws {
             let certificates = try Certificates()
             try certificates.issue("other", "subjectAltName=DNS:other.example")
@@ -205,19 +205,19 @@ extension RealProcesses {
         }
 
         @Test(
-            "a client without a certificate of client_ca is refused, unless certificates are optional",
+            "a client without a certificate from client_ca is refused, unless certificates are optional",
             .timeLimit(.minutes(3)),
             arguments: ["required", "optional"]
         )
         func clientCertificates(need: String) async throws {
             let certificates = try Certificates()
             try certificates.issue("other", "subjectAltName=DNS:other.example")
-            let authority = certificates.path("ca.crt")
+            let caFile = certificates.path("ca.crt")
             try await ProcessCluster.run(
-                options(certificates, "client_ca = \"\(authority)\"\nclient_certificates = \"\(need)\"")
+                options(certificates, "client_ca = \"\(caFile)\"\nclient_certificates = \"\(need)\"")
             ) { cluster in
                 try await cluster.startAndAwaitReady()
-                let base = ["-p", String(cluster.nodes[0].resp), "--tls", "--cacert", authority]
+                let base = ["-p", String(cluster.nodes[0].resp), "--tls", "--cacert", caFile]
                 let own = ["--cert", certificates.path("client.crt"), "--key", certificates.path("client.key")]
                 #expect(try await Executable.run("/usr/bin/redis-cli", base + own + ["PING"]).lines == ["PONG"])
                 let withoutOne = try await Executable.run("/usr/bin/redis-cli", base + ["PING"]).lines

@@ -13,7 +13,7 @@ extension RealProcesses {
     struct ExchangeTests {
         private struct Outcome: Decodable {
             var ended: [String]
-            /// Of the client that has heard or written the least.
+            /// The minimum over all clients.
             var heard: Int
             var written: Int
         }
@@ -29,7 +29,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "certificates, keys of tokens and passwords are exchanged under load, and no connection ends",
+            "certificates, signing keys and passwords are rotated under load without dropping a connection",
             .timeLimit(.minutes(4))
         )
         func exchange() async throws {

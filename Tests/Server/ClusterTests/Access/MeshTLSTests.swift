@@ -9,9 +9,9 @@ import Testing
 @testable import vencejo
 
 extension RealProcesses {
-    /// `[mesh]` with certificates.
+    /// `[mesh]` with mTLS.
     @Suite(.enabled(if: Certificates.canBeMade, "needs openssl")) struct MeshTLSTests {
-        /// Three nodes whose certificates are `node.crt` of the authority.
+        /// Three nodes that use `node.crt`, issued by the test CA.
         private func options(_ certificates: Certificates) -> ProcessCluster.Options {
             var options = ProcessCluster.Options()
             options.sections = """
@@ -29,14 +29,14 @@ extension RealProcesses {
             return try #require(line?.split(separator: " ").last.flatMap { Int($0) })
         }
 
-        /// Lines of a node's log from `start` on that have all these words.
+        /// Lines of a node's log from `start` on that contain all these words.
         private func lines(_ cluster: ProcessCluster, _ index: Int, from start: Int = 0, _ words: String...) -> Int {
             cluster.log(index).dropFirst(start).count { line in words.allSatisfy { line.contains($0) } }
         }
 
         @Test(
             """
-            three processes form a cluster over TLS, and their certificates are changed one by one under load: \
+            three processes form a cluster over TLS, and their certificates are rotated one by one under load: \
             nothing acknowledged is lost, repeated or reordered
             """,
             .timeLimit(.minutes(10))
@@ -67,18 +67,18 @@ extension RealProcesses {
         }
 
         @Test(
-            "a node without TLS, or with a stranger's certificate, stays out; logs and metric say so",
+            "a node without TLS or with an untrusted certificate is rejected, logged and counted",
             .timeLimit(.minutes(5)),
-            arguments: ["plain", "stranger"]
+            arguments: ["plain", "untrusted"]
         )
         func refused(_ fault: String) async throws {
             let certificates = try Certificates()
             try certificates.issue("node", "subjectAltName=DNS:one")
-            let strangers = try Certificates()
-            try strangers.issue("node", "subjectAltName=DNS:other")
+            let otherCA = try Certificates()
+            try otherCA.issue("node", "subjectAltName=DNS:other")
             var environment: [String: String] = [:]
             for (name, file) in [("CA", "ca.crt"), ("CERTIFICATE", "node.crt"), ("KEY", "node.key")] {
-                environment["VENCEJO_MESH_TLS_\(name)"] = fault == "plain" ? "" : strangers.path(file)
+                environment["VENCEJO_MESH_TLS_\(name)"] = fault == "plain" ? "" : otherCA.path(file)
             }
             try await ProcessCluster.run(options(certificates)) { cluster in
                 try await cluster.startAndAwaitReady()
@@ -86,7 +86,7 @@ extension RealProcesses {
                 let (before, start) = (try await failedHandshakes(cluster, 0), cluster.log(2).count)
                 let up = lines(cluster, 0, "link up", "n3")
                 try cluster.start(2, environment: environment)
-                // n1 and n2 have the smaller names: they dial.
+                // n1 and n2 dial, because their names sort first.
                 let (there, here) =
                     fault == "plain"
                     ? ("it speaks TLS and this node does not", "the peer does not speak TLS")
@@ -100,14 +100,17 @@ extension RealProcesses {
                 #expect(try await failedHandshakes(cluster, 0) > before)
                 #expect(lines(cluster, 0, "link up", "n3") == up)
                 #expect(await cluster.admin(2).unreadiness() != nil)
-                // With the right ones it is let in again.
+                // With valid certificates it is admitted again.
                 await cluster.kill(2)
                 try cluster.start(2)
                 try await cluster.awaitReady()
             }
         }
 
-        @Test("a node knows when its certificate ends, and takes a renewed one by itself", .timeLimit(.minutes(3)))
+        @Test(
+            "a node knows when its certificate expires, and loads a renewed one automatically",
+            .timeLimit(.minutes(3))
+        )
         func renewal() async throws {
             let certificates = try Certificates()
             try certificates.issue("node", "subjectAltName=DNS:one")
@@ -125,7 +128,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("certificates that end soon are warned of, each by its setting")
+        @Test("each certificate that expires soon gets a warning that names its setting")
         func warnings() {
             func expiry(days: Double) -> CertificateExpiry {
                 CertificateExpiry(secondsLeft: Int64(days * 86_400), lifetime: 365 * 86_400)
@@ -138,7 +141,7 @@ extension RealProcesses {
             #expect(found.last?.contains("(mesh.tls_ca), expired 12 hours ago: ") == true)
         }
 
-        @Test("a start with a file that does not fit ends, and names the key of the configuration")
+        @Test("an unusable TLS file fails startup with an error that names the setting")
         func files() async throws {
             let certificates = try Certificates()
             try certificates.issue("node", "subjectAltName=DNS:one")

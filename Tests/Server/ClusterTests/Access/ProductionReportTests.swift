@@ -54,7 +54,7 @@ import Testing
         }
     }
 
-    @Test("the check recommends denying by default, a right to share cursors, and limits per user")
+    @Test("the check recommends denying by default, a permission to share cursors, and limits per user")
     func recommendations() throws {
         let keys = [
             "auth.default_access", #"namespace[prefix ""].shared_cursor_roles"#, "limits.cursors_per_user",

@@ -74,7 +74,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "a moment between two backups is restored after its messages were dropped, unless no log is held",
+            "point-in-time restore between two backups recovers dropped messages only if the log was held",
             arguments: Effort.of([true], thorough: [true, false])
         )
         func between(isHeld: Bool) async throws {
@@ -113,7 +113,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a chain that version 0.3.0 has written passes the check and a drill")
+        @Test("a chain written by version 0.3.0 passes the check and a drill")
         func released() async throws {
             var options = ProcessCluster.Options()
             (options.nodes, options.partitions) = (1, 2)

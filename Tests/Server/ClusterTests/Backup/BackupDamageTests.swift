@@ -16,7 +16,7 @@ extension RealProcesses {
         private static let perRound = 40
 
         @Test(
-            "among killed nodes, flipped bits and lost files, each backup either fails or restores the same data",
+            "with killed nodes, flipped bits and lost files, each backup either fails or restores the same data",
             .timeLimit(.minutes(10)),
             arguments: seeds
         )
@@ -30,7 +30,7 @@ extension RealProcesses {
                 try await cluster.succeed(["backup", "--to", folder])
                 for round in 1...Effort.of(2, thorough: 12) {
                     try await Self.write(round, cluster)
-                    // It puts the new entries into segments, where they can be damaged.
+                    // This moves the new entries into segments, where they can be damaged.
                     _ = try await cluster.command(["backup", "--to", "\(cluster.directory)/\(round).backup"])
                     guard try await Self.backUpAmongFaults(cluster, folder, &random) else { continue }
                     let all = BackupFiles.list(folder)
@@ -78,7 +78,7 @@ extension RealProcesses {
             case 1 where victim != earlier.last: try FileManager.default.removeItem(atPath: victim)
             default: break
             }
-            // A generator of their own, because the number of files depends on timing.
+            // Use a separate generator, because the number of files depends on timing.
             var bits = Xoshiro256(seed: random.next())
             let spared = Int(random.below(4))
             let flips = cluster.nodes.indices.filter { $0 != spared }
@@ -99,7 +99,8 @@ extension RealProcesses {
                 "\(result)"
             )
             for (file, bit) in flips { try BackupFiles.flip(bit: bit, in: file) }
-            // Two nodes that have noticed their damage leave no majority, until a restart shows them the mended files.
+            // Two nodes that have noticed their damage leave no majority, until a restart shows them the repaired
+            // files.
             for index in cluster.nodes.indices where index == killed || noticedDamage(index) > noticedBefore[index] {
                 if index != killed { await cluster.kill(index) }
                 try cluster.start(index)

@@ -9,26 +9,26 @@ import VencejoClient
 
 extension RealProcesses {
     @Suite struct BackupFaultTests {
-        /// Backups go on for `VENCEJO_TEST_SECONDS`, and until there are three. `VENCEJO_SEED` chooses the faults.
+        /// Backups continue for `VENCEJO_TEST_SECONDS`, and until there are three. `VENCEJO_SEED` chooses the faults.
         private static let seconds = ProcessInfo.processInfo.environment["VENCEJO_TEST_SECONDS"].flatMap { UInt64($0) }
         private static let seed = ProcessInfo.processInfo.environment["VENCEJO_SEED"].flatMap { UInt64($0) } ?? 5
         private static let rooms = ["kept:a", "b", "c"]
 
         private struct Taken {
-            /// A complete backup, and those that continue it up to this one.
+            /// A full backup and its incremental backups, up to this one.
             var files: [String]
             var began: Instant
             var ended: Instant
         }
 
         @Test(
-            "backups that were made while nodes are killed and paused restore a moment of the history that clients saw",
+            "backups taken while nodes are killed and paused restore a point in the history that clients saw",
             .timeLimit(.minutes(30))
         )
         func amongFaults() async throws {
             var options = ProcessCluster.Options()
             options.clusterKeys = "threads = 2\nparallel_syncs = 8"
-            // Backups meet snapshots, and nothing expires in a long run.
+            // Backups overlap with snapshots, and nothing expires in a long run.
             options.sections = "snapshot_every_entries = 200\nretention_time = 0"
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
@@ -52,11 +52,11 @@ extension RealProcesses {
                 for index in cluster.nodes.indices { await cluster.kill(index) }
 
                 for backup in backups { try await Self.check(backup, cluster, load.recorder) }
-                print("backups among faults: \(backups.count) backups, \(count) faults, \(Load.summary(report))")
+                print("backups under faults: \(backups.count) backups, \(count) faults, \(Load.summary(report))")
             }
         }
 
-        /// Kills or pauses a node, and brings it back, again and again until `isQuiet`. Returns how often.
+        /// Repeatedly kills or pauses a node and brings it back, until `isQuiet`. Returns the number of faults.
         private static func disturb(_ cluster: ProcessCluster, until isQuiet: Shared<Bool>) async throws -> Int {
             var random = Xoshiro256(seed: seed)
             var count = 0
@@ -77,7 +77,7 @@ extension RealProcesses {
             return count
         }
 
-        /// Each complete backup is continued by two more.
+        /// Each full backup is followed by two incremental ones.
         private static func takeBackups(_ cluster: ProcessCluster, _ load: Load) async throws -> [Taken] {
             let end = Recorder.now() + .seconds(seconds ?? 0)
             var backups: [Taken] = []
@@ -88,7 +88,7 @@ extension RealProcesses {
                 let before = backups.count % 3 == 0 ? [] : backups[backups.count - 1].files
                 let since = before.last.map { ["--since", $0] } ?? []
                 var said: [String] = []
-                // Without a majority in reach there is no backup, and the command says so.
+                // Without a quorum the backup fails, and the command reports that.
                 let isMade = try await eventually(within: 90) {
                     let began = Recorder.now()
                     let made = try await Executable.run(
@@ -105,7 +105,7 @@ extension RealProcesses {
             return backups
         }
 
-        /// Restores a backup, and gives what the node then has to the checker.
+        /// Restores a backup and runs the checker on the node's data.
         private static func check(_ backup: Taken, _ cluster: ProcessCluster, _ recorder: Recorder) async throws {
             try FileManager.default.removeItem(atPath: cluster.nodes[0].data)
             let restore = ["restore", "--node", "n1", "--config", cluster.configurationPath] + backup.files
@@ -118,7 +118,7 @@ extension RealProcesses {
             for room in rooms {
                 var log = try await recorder.read(client, room: room, replica: 1)
                 let epoch = try #require(recorder.history.records.first { $0.room == log.room && $0.epoch != 0 }).epoch
-                #expect(log.epoch != epoch, "a new epoch tells clients of the restore")
+                #expect(log.epoch != epoch, "a new epoch notifies clients of the restore")
                 // The checker forgives losses between epochs, and compares no offsets.
                 log.epoch = epoch
                 logs.append(log)
@@ -140,9 +140,10 @@ extension RealProcesses {
             #expect(isNoticed, "the checker would notice a backup that ends too early")
         }
 
-        /// The history as if the cluster had ended at the backup's moment. That is after the command began, and after
-        /// the last message in the backup was sent: whatever a client saw before is due, in any room. What was sent
-        /// after the command had ended is left out, so the checker would take it for a message that nobody published.
+        /// The history as if the cluster had stopped at the backup's cut. The cut lies after the command started and
+        /// after the last message in the backup was sent, so everything that a client saw before then must be present,
+        /// in every room. Messages sent after the command exited are omitted, so the checker would report them as never
+        /// published.
         private static func history(_ whole: History, upTo backup: Taken, _ logs: [ReplicaLog]) -> History {
             let kept = Set(logs.flatMap { $0.entries.map(\.message) })
             let sent = whole.records.filter { $0.kind == .publish && kept.contains($0.message) }.map(\.invoked)

@@ -26,7 +26,7 @@ enum BackupFiles {
         try file.close()
     }
 
-    /// Writes a backup again, with checksums and digests that match the changes.
+    /// Rewrites a backup, with checksums and digests that match the changes.
     static func rewrite(
         _ path: String,
         header change: (inout BackupHeader) -> Void = { _ in },
@@ -86,7 +86,7 @@ extension ProcessCluster {
         try await awaitReady([0])
     }
 
-    /// Returns what the command has printed.
+    /// Returns the command's output.
     @discardableResult
     func succeed(_ arguments: [String], at place: SourceLocation = #_sourceLocation) async throws -> String {
         let result = try await command(arguments)

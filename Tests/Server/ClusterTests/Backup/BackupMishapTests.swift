@@ -7,7 +7,7 @@ import Testing
 @testable import vencejo
 
 extension RealProcesses {
-    /// What backups and restores say, and what they leave behind, when they are misused or cut short.
+    /// What backups and restores report and leave behind, when they are misused or interrupted.
     @Suite(.timeLimit(.minutes(5))) struct BackupMishapTests {
         @Test("with a key, a plain backup gets a warning and is not continued; --require-encryption refuses it")
         func plain() async throws {
@@ -27,7 +27,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a missing directory, a wrong password and a checkpoint that cannot be made are named")
+        @Test("a missing directory, a wrong password and a failed checkpoint are reported")
         func trueErrors() async throws {
             try await ProcessCluster.runForBackups { cluster, folder in
                 try await cluster.fail(["backup", "--to", folder + "/backups"], saying: "there is no directory")
@@ -87,7 +87,10 @@ extension RealProcesses {
             }
         }
 
-        @Test("root restores for the owner of the directory", .enabled(if: geteuid() == 0, "needs root"))
+        @Test(
+            "a restore run as root gives the files to the directory's owner",
+            .enabled(if: geteuid() == 0, "needs root")
+        )
         func asRoot() async throws {
             try await ProcessCluster.runForBackups { cluster, folder in
                 try await cluster.succeed(["backup", "--to", cluster.directory + "/a.backup"])

@@ -11,7 +11,7 @@ import VencejoClient
 @testable import vencejo
 
 extension RealProcesses {
-    /// Where backups go, how they are repeated, and which of them stay.
+    /// Backup destinations, schedules and retention.
     @Suite struct BackupScheduleTests {
         private static func withNode(_ body: (ProcessCluster, _ folder: String) async throws -> Void) async throws {
             var options = ProcessCluster.Options()
@@ -111,10 +111,10 @@ extension RealProcesses {
                 let child = try cluster.launch(arguments + ["--config", cluster.configurationPath]) { lines.append($0) }
                 defer { child.signal(SIGKILL) }
                 for hasFailed in [1.0, 0] {
-                    let isSaid = try await eventually(within: 60) {
+                    let isLogged = try await eventually(within: 60) {
                         Self.metric("last_run_failed", in: metrics) == hasFailed
                     }
-                    #expect(isSaid, "\(lines.all)")
+                    #expect(isLogged, "\(lines.all)")
                 }
                 #expect(try Self.names(folder + "/once").count == 1)
                 child.signal(SIGTERM)
@@ -123,7 +123,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "--keep and --keep-daily delete old backups, but not what a kept one continues, nor files of others",
+            "--keep and --keep-daily delete old backups, but not the base of a kept one or unrelated files",
             .timeLimit(.minutes(3))
         )
         func keep() async throws {

@@ -8,8 +8,8 @@ import VencejoClient
 
 @testable import vencejo
 
-/// Writes numbers one after the other, each when the one before is acknowledged, into rooms and keys of all partitions.
-/// A backup that has one of them has all before it.
+/// Writes consecutive numbers to rooms and keys of all partitions, waiting for each acknowledgement. A backup that
+/// contains one number must therefore contain all earlier ones.
 struct Chain: Sendable {
     static let rooms = (0..<12).map { $0 % 3 == 0 ? "kept:chain-\($0)" : "chain-\($0)" }
     let acknowledged = Shared(0)
@@ -71,7 +71,7 @@ extension RealProcesses {
             return options
         }
 
-        /// What is left of checkpoints for backups. Only those nodes that were asked for one have the directory.
+        /// Leftover backup checkpoints. Only those nodes that were asked for one have the directory.
         private static func checkpoints(_ cluster: ProcessCluster) -> [String] {
             cluster.nodes.flatMap { node in
                 (try? FileManager.default.contentsOfDirectory(atPath: node.data + "/backup")) ?? []
@@ -123,8 +123,8 @@ extension RealProcesses {
 
         @Test(
             """
-            all disks are lost: a backup that was made under load brings back rooms, keys, streams, users and cursors, \
-            of one moment, and the other nodes join
+            all disks are lost: a backup taken under load brings back rooms, keys, streams, users and cursors, \
+            as of one point in time, and the other nodes join
             """,
             .timeLimit(.minutes(5))
         )
@@ -205,7 +205,7 @@ extension RealProcesses {
                 #expect(try await reader.history("kept:orders").messages.map(\.offset) == Array(1...5))
                 #expect(try await reader.publish("kept:orders", Array("6".utf8)).position?.offset == 6)
                 await reader.close()
-                #expect(try await Self.resume("worker", cluster) == ["epoch", "4"], "it continues where it was")
+                #expect(try await Self.resume("worker", cluster) == ["epoch", "4"], "it resumes at its cursor")
                 #expect(try await Self.resume("stranger", cluster) == ["8"])
 
                 try cluster.start(1, join: 0)

@@ -57,7 +57,7 @@ extension RealProcesses {
                 .compactMapValues { $0 as? Int }
         }
 
-        @Test("a drill passes with a lifecycle room and with what has expired since, and counts every kind of state")
+        @Test("a drill passes with a lifecycle room and with expired data, and counts every kind of state")
         func drill() async throws {
             try await ProcessCluster.runForBackups(Self.sections) { cluster, folder in
                 let client = try await cluster.client(0)
@@ -172,7 +172,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("restoring rooms into a cluster that is down says so in plain words")
+        @Test("restoring rooms into a cluster that is down fails with a clear error")
         func targetDown() async throws {
             try await ProcessCluster.runForBackups(Self.sections) { cluster, folder in
                 try await call(cluster, "publish", "slow", #","data":1"#)

@@ -26,7 +26,7 @@ extension RealProcesses {
             return (result.exit, result.lines.joined(separator: "\n"))
         }
 
-        /// The paths of a directory's files, by their names.
+        /// The paths of a directory's files, sorted by name.
         private static func files(_ folder: String) throws -> [String] {
             try FileManager.default.contentsOfDirectory(atPath: folder).sorted().map { "\(folder)/\($0)" }
         }
@@ -37,7 +37,7 @@ extension RealProcesses {
 
         @Test(
             """
-            encrypted backups of the log continue a complete one: all of them together restore the last moment, or any \
+            encrypted backups of the log continue a full one: all of them together restore the last moment, or any \
             before it
             """,
             .timeLimit(.minutes(5))
@@ -107,7 +107,7 @@ extension RealProcesses {
 
         @Test(
             """
-            after a FLUSHALL by mistake, the keys come back into the running cluster, and messages into rooms; a \
+            after an accidental FLUSHALL, the keys come back into the running cluster, and messages into rooms; a \
             repeated run does no harm; a drill leaves nothing behind
             """,
             .timeLimit(.minutes(5))
@@ -190,7 +190,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "after a map_clear by mistake, a keyed room gets its keys back, and newer ones stay",
+            "after an accidental map_clear, a keyed room gets its keys back, and newer ones stay",
             .timeLimit(.minutes(5))
         )
         func keyedRoom() async throws {

@@ -26,7 +26,7 @@ import Testing
         return plain
     }
 
-    @Test("an encrypted backup is read with its key only", arguments: [0, 1, 1 << 20, 2_500_000])
+    @Test("an encrypted backup can only be read with its key", arguments: [0, 1, 1 << 20, 2_500_000])
     func roundTrip(_ count: Int) throws {
         var random = Xoshiro256(seed: UInt64(count))
         let plain = (0..<count).map { _ in UInt8(truncatingIfNeeded: random.next()) }

@@ -4,7 +4,7 @@ import RedisProcess
 import Testing
 
 extension RealProcesses {
-    /// The benchmarks of the key store as an operator starts them, small.
+    /// Small runs of the key store benchmarks, from the command line.
     @Suite struct BenchKeyStoreTests {
         private func run(_ command: String) async throws -> BenchProgram.Report {
             let result = try await BenchProgram.run(command.split(separator: " ").map(String.init), within: 150)
@@ -28,7 +28,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "every data set is written and deleted, and the servers grow by it",
+            "every data set is written and deleted, and memory usage reflects that",
             .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
             .timeLimit(.minutes(3))
         )
@@ -42,7 +42,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a write costs time, and every node a write to its log", .timeLimit(.minutes(3)))
+        @Test("a write takes measurable time and appends to every node's log", .timeLimit(.minutes(3)))
         func floor() async throws {
             let report = try await run("floor --rounds 1 --seconds 1 --no-redis --no-valkey")
             for row in 0..<2 { #expect(report.number("Latency", "/ floor", row: row) ?? 0 > 0) }
@@ -54,7 +54,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("rooms are watched at all nodes during each long command", .thorough, .timeLimit(.minutes(3)))
+        @Test("rooms are monitored on all nodes during each long command", .thorough, .timeLimit(.minutes(3)))
         func neighbours() async throws {
             let report = try await run("redis neighbours --members 2500 --rounds 1 --linger 0.1")
             for row in 0..<6 {
@@ -66,7 +66,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "a miss of the cache takes longer than a hit",
+            "a cache miss takes longer than a hit",
             .enabled(if: FileManager.default.fileExists(atPath: "/usr/lib/postgresql"), "needs PostgreSQL"),
             .thorough,
             .timeLimit(.minutes(3))

@@ -3,9 +3,9 @@ import Testing
 
 @testable import vencejo
 
-/// The bench program as an operator starts it, beside the tested `vencejo`.
+/// Runs the `bench` binary that is next to the `vencejo` under test.
 enum BenchProgram {
-    /// What the tests read of a report.
+    /// The parts of a report that the tests read.
     struct Report: Decodable {
         struct Line: Decodable {
             struct Delivery: Decodable {
@@ -54,7 +54,7 @@ enum BenchProgram {
         var details: [Table]
         var breaches: [String]
 
-        /// The number in a column of a table's row; tables are named by how their titles begin.
+        /// The number in a table cell. Tables are selected by title prefix.
         func number(_ title: String, _ column: String, row: Int = 0) -> Double? {
             guard let table = details.first(where: { $0.title.hasPrefix(title) }), row < table.rows.count,
                 let at = table.columns.firstIndex(of: column)
@@ -74,7 +74,7 @@ enum BenchProgram {
         URL(fileURLWithPath: try Executable.vencejo()).deletingLastPathComponent().path + "/bench"
     }
 
-    /// Runs it; its exit code, what it printed, its report, and the same as a page.
+    /// Runs `bench`. Returns its exit code, output, report and HTML page.
     static func run(
         _ arguments: [String],
         within seconds: Double

@@ -6,7 +6,7 @@ import Testing
 @testable import vencejo
 
 extension RealProcesses {
-    /// The bench program as an operator starts it, small.
+    /// Small runs of `bench`, from the command line.
     @Suite struct BenchProgramTests {
         private static let cli = "/usr/bin/redis-cli"
 
@@ -45,7 +45,7 @@ extension RealProcesses {
                         #expect(line.rate ?? 0 > 0 && line.cpuMicroseconds ?? -1 >= 0, "\(line)")
                         #expect(line.latency?.count ?? 0 > 0)
                     }
-                    // What Pub/Sub's clients miss while they are away is lost to them; nothing else may be.
+                    // Pub/Sub clients lose what is published while they are disconnected. No other loss is allowed.
                     guard target != "redis", let delivery = line.delivery else { continue }
                     #expect(delivery.delivered > 0)
                     #expect(
@@ -59,7 +59,7 @@ extension RealProcesses {
             #expect(report.goals.map(\.name) == ["guaranteed rooms", "silence at failover"])
             #expect(report.goals.allSatisfy { $0.measured != nil })
             #expect(report.details.map(\.title).starts(with: ["Side by side", "Concurrency", "Scalability"]))
-            // Figures of a debug build meet no targets; nothing else may be broken.
+            // A debug build misses the performance targets. No other check may fail.
             #expect(
                 report.breaches.allSatisfy { $0.contains("cluster mode") && $0.contains("against") },
                 "\(report.breaches)"
@@ -110,7 +110,7 @@ extension RealProcesses {
             Issue.record("p99 in ms: \(seen)")
         }
 
-        @Test("the costs of good and of forged tokens are compared", .timeLimit(.minutes(3)))
+        @Test("the costs of valid and forged tokens are compared", .timeLimit(.minutes(3)))
         func admission() async throws {
             let result = try await BenchProgram.run(
                 ["admission", "--clients", "200", "--in-flight", "8", "--rounds", "1"],
@@ -121,7 +121,7 @@ extension RealProcesses {
             #expect(result.report.measurements.allSatisfy { $0.cpuMicroseconds ?? 0 > 0 })
         }
 
-        @Test("a message published anywhere is with the subscribers of every node", .timeLimit(.minutes(3)))
+        @Test("a message published anywhere reaches the subscribers of every node", .timeLimit(.minutes(3)))
         func propagation() async throws {
             let result = try await BenchProgram.run(
                 ["propagation", "--subscribers", "30", "--seconds", "0.3", "--rounds", "1"],
@@ -133,7 +133,7 @@ extension RealProcesses {
             for line in lines {
                 let latency = try #require(line.latency)
                 #expect(latency.p50 > 0 && latency.p50 <= latency.p99 && latency.p99 <= latency.p999, "\(line)")
-                // Every node has had every message of all three publishers.
+                // Every node has received every message of all three publishers.
                 let all = try #require(lines.first { $0.scenario == line.scenario })
                 let share: UInt64 = line.target == all.target ? 1 : 3
                 #expect(latency.count * share == all.latency?.count, "\(line)")
@@ -147,7 +147,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "clients resume at any node, a crowded node's find another, and the table says what it costs",
+            "clients resume on any node or move off an overloaded one, and the table shows the cost",
             .timeLimit(.minutes(4))
         )
         func scale() async throws {
@@ -170,7 +170,7 @@ extension RealProcesses {
                 #expect(line.connections ?? 0 > 0 && line.rate ?? 0 > 0 && line.latency?.count ?? 0 > 0, "\(line)")
                 #expect(line.delivery?.delivered ?? 0 > 0 && line.delivery?.isClean == true, "\(line)")
             }
-            // Whoever came back had all that it had missed, wherever it came to.
+            // Every client recovered all missed messages, whichever node it reconnected to.
             for line in report.measurements.prefix(2) {
                 #expect(line.attempted == 60 && line.failed == 0 && line.delivery?.delivered == 600, "\(line)")
             }
@@ -180,12 +180,12 @@ extension RealProcesses {
             let clients = table.rows[2][4].split(whereSeparator: { $0 == " " || $0 == "," }).first { $0.contains("/") }
             let byNode = clients?.split(separator: "/").compactMap { Int($0) } ?? []
             #expect(byNode.count == 3 && byNode.reduce(0, +) == 60, "\(table.rows[2])")
-            #expect(byNode.first ?? 60 < 60, "the first node sent some of them on: \(byNode)")
+            #expect(byNode.first ?? 60 < 60, "the first node redirected some of them: \(byNode)")
             #expect(report.details.contains { $0.title == "Resume at another node against resume at the same" })
         }
 
         @Test(
-            "a key is gone at every node when its time is over, and not before",
+            "a key expires on every node when its TTL runs out, and not before",
             .enabled(if: FileManager.default.isExecutableFile(atPath: cli), "needs redis-cli"),
             .timeLimit(.minutes(3))
         )

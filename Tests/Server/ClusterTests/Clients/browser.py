@@ -1,5 +1,5 @@
-"""Shows browser.html to headless Chromium, and is its backend. The test kills the node that owns the room "board" when
-it reads "ready".
+"""Serves browser.html to headless Chromium, and acts as its backend. The test kills the node that owns the room "board"
+when it reads "ready".
 
 Usage: browser.py CENTRIFUGE_JS OUTBOX_JS SECRET ONE OTHER OWNER REDIS_PORT
 """

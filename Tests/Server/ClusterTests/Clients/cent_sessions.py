@@ -1,4 +1,4 @@
-"""Unmodified cent at one node, and clients of centrifuge-python at the two others.
+"""Unmodified cent on one node, and centrifuge-python clients on the other two.
 
 Usage: cent_sessions.py API_KEY SECRET BACKEND_GATEWAY ONE OTHER
 """
@@ -84,7 +84,7 @@ async def main():
     history = await backend.history(cent.HistoryRequest(channel=ROOM, limit=-1))
     assert (history.publications, history.offset) == ([], 3), history
 
-    # More at once than a node passes on at a time.
+    # More concurrent calls than a node forwards at a time.
     many = [cent.RefreshRequest(user="bob", expire_at=int(time.time()) + 3600)] * 200
     replies = (await backend.batch(cent.BatchRequest(requests=many, parallel=True))).replies
     assert [reply.model_dump() for reply in replies] == [{"num_clients": 1}] * 200, replies

@@ -1,7 +1,7 @@
-"""A backend made with aiohttp for Centrifugo's connect proxy, and an unmodified centrifuge-python client of its users.
+"""An aiohttp backend for Centrifugo's connect proxy, and an unmodified centrifuge-python client.
 
 Usage: centrifuge_hook.py GATEWAY PORT
-The backend listens on PORT of loopback. It is busy when the client comes first.
+The backend listens on loopback at PORT. It is busy on the client's first attempt.
 """
 
 import asyncio

@@ -52,7 +52,7 @@ async def main():
     await client.connect()
     await subscription.subscribe()
     loop = asyncio.get_running_loop()
-    # Each line on standard input is a publication of this client's own; its end is ours.
+    # Publish each line of standard input, and exit at EOF.
     while line := await loop.run_in_executor(None, sys.stdin.readline):
         result = await subscription.publish(line.encode() if PROTOBUF else json.loads(line))
         say("published", result=str(result))

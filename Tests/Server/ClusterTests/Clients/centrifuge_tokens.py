@@ -1,8 +1,8 @@
-"""An unmodified centrifuge-python client whose backend makes tokens with PyJWT. They last for two seconds each. It also
+"""An unmodified centrifuge-python client whose backend issues tokens with PyJWT. Each is valid for two seconds. It also
 publishes to both of its rooms, as the backend.
 
 Usage: centrifuge_tokens.py GATEWAY API_KEY KEYS
-KEYS is a JWK set with secrets. The last key signs. It is read for each token, so that it can be exchanged.
+KEYS is a JWK set with secrets. The last key signs. It is read for each token, so that keys can be rotated.
 """
 
 import asyncio

@@ -1,8 +1,8 @@
-"""Load over TLS while an operator exchanges certificates, keys for tokens and passwords. No connection may end.
+"""Load over TLS while an operator rotates certificates, signing keys and passwords. No connection may drop.
 
 Usage: exchange_load.py GATEWAY_PORT RESP_PORT AUTHORITY TOKEN
-Each WebSocket hears all messages of its room, and each Redis client increments a key. Prints "running" when all are
-connected. At SIGTERM it ends, and prints a last line in JSON.
+Each WebSocket gets all messages of its room, and each Redis client increments a key. Prints "running" when all are
+connected. On SIGTERM it prints a line of JSON and exits.
 """
 
 import asyncio
@@ -36,7 +36,7 @@ async def websocket(number, ready):
             while not over.is_set():
                 await client.send(json.dumps({"room": f"r{number}", "user": "ann", "content": sent}))
                 sent += 1
-                # The client is in its room soon after it has connected, and does not hear what was sent before.
+                # The client joins its room shortly after connecting, and misses what was sent before that.
                 try:
                     message = json.loads(await asyncio.wait_for(client.recv(), 1))
                     heard[number] += message.get("type") == "message"

@@ -111,7 +111,7 @@ def attempts():
     assert job["data"] == "harmless" and "attempt" not in job, job
     (letter,) = [entry["data"] for entry in history("dead")]
     assert (letter["attempts"], letter["cause"], letter["pub"]["data"]) == (3, "disconnect", "poison"), letter
-    # Workers that share a cursor and stay do not use up attempts.
+    # Workers that share a cursor and stay connected do not use up attempts.
     for colleague in [Client("ann") for _ in range(4)]:
         colleague.consume("jobs:a")
         while "pub" not in (push := colleague.push()):

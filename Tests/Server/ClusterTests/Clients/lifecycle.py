@@ -122,7 +122,7 @@ async def main():
     listen()
     await until(lambda: story("olga"), whole)
     print("a killed node's client is reported after", round(time.monotonic() - killed, 2), flush=True)
-    # The node's own end follows those of its clients, a little later.
+    # The event for the node itself comes shortly after those for its clients.
     await until(lambda: any(e["data"]["event"] == "node_cleared" for e in list(received["/all"].values())), True)
     await bob.disconnect()
     await until(lambda: list(received["/all"].values())[-2]["data"], {"event": "vacated", "channel": "hall"})

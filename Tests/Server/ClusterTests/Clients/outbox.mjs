@@ -1,5 +1,5 @@
-// The outbox for browsers against a real node. The connection stands in for centrifuge-js, which has no package
-// outside npm, and can lose an answer on purpose.
+// The outbox for browsers against a real node. The connection stands in for centrifuge-js, which has no package outside
+// npm, and can lose a reply on purpose.
 //
 // Usage: node --experimental-websocket outbox.mjs OUTBOX_JS GATEWAY
 
@@ -60,7 +60,7 @@ assert.throws(() => offline.publish("outbox", 0), RangeError);
 offline.close();
 assert.deepEqual(new Outbox(new Connection(), { name: "bob", storage }).pending, []);
 
-// Two tabs send it all at once, and one of them loses answers.
+// Two tabs send the outbox concurrently, and one of them loses replies.
 const refused = [];
 const [one, other] = [new Connection(), new Connection()];
 one.losesAnswers = 3;

@@ -19,7 +19,7 @@ async def receive(socket, content):
 
 async def main():
     async with websockets.connect(sys.argv[1]) as one, websockets.connect(sys.argv[2]) as two:
-        # The room of everyone is joined in the background: speak until the other hears.
+        # The broadcast room is joined in the background, so retry until the other client receives a message.
         for attempt in range(100):
             await one.send(json.dumps({"content": f"hello {attempt}", "user": "ana"}))
             try:

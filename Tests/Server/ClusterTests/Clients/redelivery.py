@@ -1,5 +1,5 @@
-"""A consumer that fails at one message, at a node that does not own the room. The test kills the owner when it reads
-"again", which is between the first and the last attempt.
+"""A consumer that fails on one message, connected to a node that does not own the room. The test kills the owner when
+it reads "again", which is between the first and the last attempt.
 
 Usage: redelivery.py GATEWAY
 """

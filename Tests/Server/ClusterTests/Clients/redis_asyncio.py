@@ -1,4 +1,4 @@
-"""redis-py's asyncio client, unmodified, at three nodes: many tasks, pipelines, waits, streams and groups, Pub/Sub.
+"""redis-py asyncio client (unmodified) on three nodes: many tasks, pipelines, waits, streams and groups, Pub/Sub.
 
     redis_asyncio.py PORT PORT PORT PROTOCOL
 

@@ -70,7 +70,7 @@ for port, reader in zip(ports, readers):
         check(reader.get("k"), "kept", "the copy")
     check(calls(port), before, "GETs that the node has seen")
 
-# Whatever the order of reads and changes, no copy stays old.
+# However reads and writes interleave, no cached value stays stale.
 end = time.monotonic() + 3
 failures = []
 

@@ -1,4 +1,4 @@
-"""redis-py's RedisCluster, sync and asyncio, unmodified, at the cluster ports of three nodes with several partitions.
+"""redis-py RedisCluster, sync and asyncio (unmodified) on the cluster ports of three nodes with several partitions.
 
     redis_cluster.py PORT PORT PORT PROTOCOL
 
@@ -52,7 +52,7 @@ with cluster.pipeline() as pipe:
 check(sorted(cluster.scan_iter(count=50)), sorted(f"key:{number}" for number in range(200)), "SCAN of all owners")
 check(cluster.dbsize(target_nodes=RedisCluster.PRIMARIES), 200, "DBSIZE summed over the owners")
 
-# Raw connections: what a node says of a slot that is another's.
+# Raw connections show a node's reply for a slot that it does not own.
 raw = {port: redis.Redis(port=port, retry=None, **options) for port in ports}
 slot = cluster.keyslot("key:1")
 other = next(port for port in ports if port != owners[slot])
@@ -68,7 +68,7 @@ check(cluster.mget("{tag}a", "{tag}b"), ["1", "2"], "MGET within one slot")
 info = raw[ports[0]].cluster("INFO")
 check((info["cluster_state"], info["cluster_slots_ok"]), ("ok", "16384"), "CLUSTER INFO")
 
-# Channels reach every node; a shard channel's subscribers and publishers are led to its owner.
+# Channels reach every node; a shard channel's subscribers and publishers are redirected to its owner.
 pubsub = cluster.pubsub(node=ClusterNode("127.0.0.1", ports[0]))
 pubsub.subscribe("news")
 check(pubsub.get_message(timeout=10)["type"], "subscribe", "SUBSCRIBE")
@@ -92,7 +92,7 @@ shards.close()
 async def concurrent():
     nodes = [redis.asyncio.cluster.ClusterNode("127.0.0.1", port) for port in ports]
     client = redis.asyncio.RedisCluster(startup_nodes=nodes, **options)
-    # Before the slots are known it sends tasks anywhere and closes connections in use, at Redis Cluster as well.
+    # Until it knows the slots, redis-py picks arbitrary nodes and closes connections in use, even with Redis Cluster.
     await client.initialize()
     for _ in range(5):
         await asyncio.gather(*(client.incr(f"key:{number}") for number in range(60)))

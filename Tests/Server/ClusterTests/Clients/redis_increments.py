@@ -1,9 +1,9 @@
-"""Increments through several nodes while one of them is killed: each acknowledged value is told once.
+"""Increments through several nodes while one of them is killed: each acknowledged value is returned once.
 
     redis_increments.py SECONDS direct|sentinel|cluster PORT [PORT ...]
 
-Ends after SECONDS, or sooner at SIGTERM. Prints one line of JSON: increments acknowledged, errors, the longest silence
-in seconds, and the sum of the counters at the end. A client that saw an error goes on with the next increment and never
+Exits after SECONDS or on SIGTERM. Prints one line of JSON: increments acknowledged, errors, the longest silence
+in seconds, and the sum of the counters at the end. A client that saw an error moves on to the next increment and never
 repeats one blindly, so redis-py's own retries are switched off. Which node an increment goes to is up to redis-py:
 `direct` keeps to its port, `sentinel` asks the Sentinels at the ports for the master, `cluster` follows the slots, and
 has a counter in many of them.
@@ -34,7 +34,7 @@ values, errors, silences = [], [], []
 def connect(port):
     options = {"socket_timeout": 15, "retry": Retry(NoBackoff(), 0)}
     if kind == "sentinel":
-        # A Sentinel that is gone is passed over at once; redis-py's default tries it again for seconds.
+        # Skip a dead Sentinel immediately. By default, redis-py retries it for seconds.
         once = {"socket_timeout": 5, "retry": Retry(NoBackoff(), 0)}
         sentinel = Sentinel([("127.0.0.1", port) for port in ports], sentinel_kwargs=once)
         return sentinel.master_for("mymaster", **options)
@@ -79,7 +79,7 @@ for thread in threads:
 
 
 def final():
-    """The counters' sum. Whoever reads them first after a kill may still be told of the node that died."""
+    """The sum of the counters. The first read after a kill may still be directed to the dead node."""
     for attempt in range(50):
         try:
             client = connect(ports[0])

@@ -1,11 +1,11 @@
 <?php
-// Laravel's queue, limits and locks, unmodified, at one node of a cluster.
+// Laravel's queue, limits and locks, unmodified, against one node of a cluster.
 //
 //     REDIS_URL=redis://127.0.0.1:PORT php redis_laravel.php [for_seconds]
 //     php redis_laravel.php check       fails if a part is not installed
 //
 // Prints a line for each part and "good" at the end; anything else is a failure, with its reason. With `for_seconds` it
-// prints "started", waits for a line, and then goes on while a test kills a node.
+// prints "started", waits for a line, and then keeps running while a test kills a node.
 
 foreach (['Cache', 'Events', 'Queue', 'Redis'] as $part) {
     require "Illuminate/$part/autoload.php";
@@ -57,7 +57,7 @@ class Work
     }
 }
 
-/** A worker reports here what went wrong, jobs that fail among it. */
+/** A worker reports errors here, including failed jobs. */
 class Reports implements ExceptionHandler
 {
     public static $others = [];
@@ -101,7 +101,7 @@ $worker = new Worker($queues->getQueueManager(), $events, new Reports(), fn () =
 
 $options = new WorkerOptions(sleep: 0.05, maxTries: 3, stopWhenEmpty: true);
 
-/** Runs a worker until so many jobs are done or have failed for good. */
+/** Runs a worker until the given number of jobs have completed or failed permanently. */
 function work($count, $what)
 {
     global $worker, $options;

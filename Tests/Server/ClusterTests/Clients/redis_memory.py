@@ -1,4 +1,4 @@
-"""redis-py, unmodified, at nodes whose keys may take 1 MiB, allkeys-lru: keys leave, and the runbook's commands act.
+"""Unmodified redis-py with a 1 MiB limit and allkeys-lru: keys are evicted, and the runbook's commands work.
 
     redis_memory.py PORT PORT PORT
 
@@ -39,12 +39,12 @@ pipe.subscribe("__keyevent@0__:evicted")
 pipe.get_message(timeout=10)
 fill("first", 2000)
 check(three.info("stats")["evicted_keys"] == 0, "there was room")
-# Seconds are what uses are told apart by.
+# Access times have a resolution of one second.
 time.sleep(2.1)
 for number in range(50):
     check(three.get(f"kept{number}") is not None, "a key is there")
 fill("second", 3500)
-# The last write may have gone above the limit: then the owner makes room by itself, a moment later.
+# The last write may have exceeded the limit. The owner then evicts keys in the background.
 while True:
     stats = three.info("stats")
     size = one.dbsize()
@@ -60,7 +60,7 @@ check(first <= 400, f"not used for long: {first} of 2000 are there")
 message = pipe.get_message(timeout=10)
 check(message is not None and message["channel"] == "__keyevent@0__:evicted", "an event")
 
-# What operators type when memory is short.
+# What operators type when memory is low.
 two.config_set("maxmemory", "2mb")
 two.config_set("maxmemory-policy", "noeviction")
 before = three.info("stats")["evicted_keys"]

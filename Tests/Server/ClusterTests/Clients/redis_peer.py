@@ -1,4 +1,4 @@
-"""A foreign program at the Redis behind the nodes, as chat servers with a RedisWebSocketManager are: redis-py, plain JSON.
+"""An external redis-py client that exchanges plain JSON through the nodes' Redis, like a RedisWebSocketManager.
 
 Usage: redis_peer.py URL listen PREFIX      prints every message as a JSON line, from PREFIX and PREFIX:*
        redis_peer.py URL publish CHANNEL JSON
@@ -23,7 +23,7 @@ async def listen(client, prefix):
             if confirmed == 2:
                 print(json.dumps({"event": "listening"}), flush=True)
         elif message["type"] in ("message", "pmessage"):
-            # As the manager does: whatever comes must be JSON.
+            # Like the manager, require every message to be JSON.
             data = json.loads(message["data"])
             print(json.dumps({"event": "message", "channel": message["channel"], "data": data}), flush=True)
 

@@ -1,4 +1,4 @@
-"""What the workers of redis_programs.py carry out. Workers import it by name."""
+"""The jobs for the workers of redis_programs.py, which import this module by name."""
 
 import os
 import time

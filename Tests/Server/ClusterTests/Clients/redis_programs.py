@@ -1,10 +1,10 @@
-"""Programs that need a Redis with scripts, unmodified, at one node of a cluster: queues, locks, limits and caches.
+"""Unmodified libraries that need Redis scripting, against one node of a cluster: queues, locks, limits, caches.
 
     REDIS_URL=redis://127.0.0.1:PORT redis_programs.py [PROGRAM ...]
     REDIS_URL=redis://127.0.0.1:PORT redis_programs.py for_seconds PROGRAM ...
 
 Prints a line for each program and "good" at the end; anything else is a failure, with its reason. With `for_seconds`
-the programs run at the same time and go on while a test kills a node. "started" is printed when all have begun.
+the programs run concurrently and continue while a test kills a node. "started" is printed when all have begun.
 """
 
 import asyncio
@@ -49,7 +49,7 @@ def in_threads(count, work):
 
 @contextmanager
 def process(program, *arguments):
-    """Runs a program of this Python's environment. It ends with this one, however that ends."""
+    """Runs a program from this Python environment. It is stopped when this process exits for any reason."""
     command = ["setpriv", "--pdeathsig", "KILL", os.path.join(os.path.dirname(sys.executable), program), *arguments]
     child = subprocess.Popen(command, stdout=DEVNULL, stderr=DEVNULL)
     try:
@@ -60,7 +60,7 @@ def process(program, *arguments):
 
 
 def keep_busy(send, are_done, what):
-    """Hands in a job every 100 ms while a test kills a node, and waits for all."""
+    """Enqueues a job every 100 ms while a test kills a node, and waits for all."""
     begun.wait(60)
     jobs, end = [], time.monotonic() + 5
     while time.monotonic() < end:
@@ -169,7 +169,7 @@ def rq_for_seconds():
 
 @contextmanager
 def dramatiq_actor():
-    """An actor with a worker, and the numbers that it was done with."""
+    """An actor with a worker, and the numbers that it has processed."""
     import dramatiq
     from dramatiq.brokers.redis import RedisBroker
 
@@ -238,7 +238,7 @@ def huey_for_seconds():
 
 @contextmanager
 def bullmq_queue():
-    """What adds a job to a queue with a worker, and the numbers of the jobs that are done."""
+    """A function that enqueues a job for a worker, and the numbers of the completed jobs."""
     from bullmq import Queue, Worker
 
     loop = asyncio.new_event_loop()
@@ -279,7 +279,7 @@ def bullmq_for_seconds():
 
 
 def run_other(command):
-    """A script for programs in another language; it begins when it is told to."""
+    """A client script in another language, which waits for a signal to start."""
     command[1] = os.path.join(here, command[1])
     with subprocess.Popen([*command, "for_seconds"], stdin=PIPE, stdout=PIPE, stderr=STDOUT, text=True) as process:
         first = process.stdout.readline()
@@ -354,4 +354,4 @@ else:
     for program in [globals()[name] for name in names] or everything:
         run(program)
 print("good", flush=True)
-os._exit(0)  # Some libraries leave threads behind that would go on.
+os._exit(0)  # Some libraries leave threads running.

@@ -1,8 +1,8 @@
-"""redis-py's Sentinel client, unmodified, at the Sentinel ports of three nodes.
+"""redis-py's Sentinel client, unmodified, against the Sentinel ports of three nodes.
 
     redis_sentinel.py PORT PORT PORT
 
-Prints "following MASTER-PORT" when it has checked what Sentinel clients ask and hears +switch-master, and after the
+Prints "following MASTER-PORT" when it has checked what Sentinel clients ask and awaits +switch-master, and after the
 owner's death, once master_for writes to another node, "good OLD-PORT NEW-PORT".
 """
 
@@ -37,7 +37,7 @@ for asked in sentinel.sentinels:
     state = asked.sentinel_masters()["mymaster"]
     check((state["ip"], state["port"], state["is_master"]) == (host, port, True), f"SENTINEL MASTERS: {state}")
     check(len(asked.sentinel_sentinels("mymaster")) == 2, "SENTINEL SENTINELS names the two others")
-    # Raises when there is no quorum; its value is of no use, not even with Redis.
+    # Raises when there is no quorum. The return value is meaningless, even with Redis.
     asked.sentinel_ckquorum("mymaster")
 
 master = sentinel.master_for("mymaster", **once)
@@ -45,7 +45,7 @@ replica = sentinel.slave_for("mymaster", **once)
 check(master.set("who", "before"), "SET at the master")
 check(replica.get("who") == "before", "GET through slave_for")
 
-# Whoever is killed, the other two tell of it.
+# Whichever node is killed, the other two announce it.
 pubsubs = []
 for asked in sentinel.sentinels:
     pubsub = asked.pubsub()

@@ -1,4 +1,4 @@
-"""redis-py, unmodified, at the shim of three nodes: strings, pipelines, transactions, waits, streams, Pub/Sub.
+"""Unmodified redis-py against three nodes: strings, pipelines, transactions, blocking commands, streams, Pub/Sub.
 
     redis_shim.py PORT PORT PORT PROTOCOL
 

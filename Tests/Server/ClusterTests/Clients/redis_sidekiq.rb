@@ -1,9 +1,9 @@
-# Sidekiq, unmodified, at one node of a cluster: a worker process and the program that gives it jobs.
+# Sidekiq, unmodified, against one node of a cluster: a worker process and the program that gives it jobs.
 #
 #     REDIS_URL=redis://127.0.0.1:PORT ruby redis_sidekiq.rb [for_seconds]
 #
 # Prints a line for each part and "good" at the end; anything else is a failure, with its reason. With `for_seconds` it
-# prints "started", waits for a line, and then goes on while a test kills a node. The worker loads the same file.
+# prints "started", waits for a line, and then keeps running while a test kills a node. The worker loads the same file.
 
 require "sidekiq"
 require "sidekiq/api"
@@ -11,7 +11,7 @@ require "sidekiq/api"
 class Work
   include Sidekiq::Worker
 
-  # How often each job was carried out is kept where the jobs are.
+  # Each job's run count is stored on the same server as the jobs.
   def perform(number, failures)
     tries = Sidekiq.redis { |redis| redis.hincrby("sidekiq:tries", number, 1) }
     raise "again" if tries <= failures
@@ -21,7 +21,7 @@ end
 
 if Sidekiq.server?
   Sidekiq.options[:poll_interval_average] = 0.2
-  # The worker ends with the program that started it, however that ends.
+  # The worker exits when its parent exits for any reason.
   Thread.new { exit! if $stdin.read }
   return
 end

@@ -1,4 +1,4 @@
-"""A redis-py subscriber that is left alone: whatever happens to its node, it is redis-py that comes back.
+"""A subscriber that relies on redis-py alone to reconnect, whatever happens to its node.
 
     redis_subscriber.py PORT CHANNEL PATTERN
 

@@ -1,8 +1,8 @@
-"""Two Socket.IO clients, each at another server process, and an emitter that is no server at all.
+"""Two Socket.IO clients on different server processes, and an external emitter.
 
     socketio_clients.py HTTP-PORT HTTP-PORT REDIS-URL
 
-Prints "good" when each has heard what the others emitted, once and in order.
+Prints "good" when each has received what the others emitted, once and in order.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ async def main():
         print(f"{what}: {heard}", flush=True)
         sys.exit(1)
 
-    # A server hears the others from its subscription on, which it makes after it has begun to listen for clients.
+    # A server subscribes only after it starts listening for clients, and misses the others' messages until then.
     async def warm(sender, listener):
         for _ in range(600):
             await clients[sender].call("say", {"n": "warm-up"})

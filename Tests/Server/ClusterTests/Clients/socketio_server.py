@@ -31,7 +31,7 @@ async def main():
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", int(sys.argv[1])).start()
     print("listening", flush=True)
-    # Until whoever started it is gone.
+    # Run until the parent process exits.
     await asyncio.to_thread(sys.stdin.read)
 
 

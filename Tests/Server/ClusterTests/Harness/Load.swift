@@ -23,8 +23,8 @@ final class Load: Sendable {
         self.rooms = rooms
     }
 
-    /// For each node a client that is subscribed to all rooms and, at the nodes `writersAt` (all), one publisher for
-    /// each room. Clients whose node sends them away go on at another one. `at`: these nodes only.
+    /// Starts a subscriber to all rooms on each node, and one publisher per room on the nodes in `writersAt` (default:
+    /// all). Clients that a node disconnects fail over to another. `at` restricts the load to the given nodes.
     static func start(
         _ cluster: ProcessCluster,
         _ rooms: [String],
@@ -33,7 +33,7 @@ final class Load: Sendable {
     ) async throws -> Load {
         let load = Load(cluster, rooms)
         for index in indices ?? Array(cluster.nodes.indices) {
-            // No window: a repeat on the wire must reach the checker.
+            // No deduplication window: a duplicate on the wire must reach the checker.
             let reader = try await cluster.client(index) {
                 $0.duplicateWindow = DuplicateWindow(capacity: 1, lifetime: .zero)
             }
@@ -75,7 +75,7 @@ final class Load: Sendable {
     /// Publishes acknowledged so far.
     var acknowledged: Int { rooms.map { recorder.acknowledged(in: $0) }.reduce(0, +) }
 
-    /// Ends everything without a verdict: the cluster is gone.
+    /// Stops the load without checking it, for when the cluster is gone.
     func abandon() async {
         isStopped.change { $0 = true }
         isDone.change { $0 = true }
@@ -83,7 +83,7 @@ final class Load: Sendable {
         for task in publishers.value + followers.value { await task.value }
     }
 
-    /// Ends the publishers, lets every subscriber read to the end, and checks all that happened.
+    /// Stops the publishers, lets every subscriber catch up, and checks the history.
     func finish() async throws -> CheckReport {
         isStopped.change { $0 = true }
         let done = isDone

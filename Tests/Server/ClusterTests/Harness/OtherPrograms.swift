@@ -3,26 +3,26 @@ import Foundation
 
 @testable import vencejo
 
-/// A Python with other people's clients. See `.ci/test` for what it installs, and where.
+/// A Python with third-party clients. See `.ci/test` for what it installs, and where.
 enum Python {
     static let executable =
         ProcessInfo.processInfo.environment["VENCEJO_PYTHON"] ?? Checkout.root + "/.build/venv/bin/python"
 
-    /// Whether it is there with the named modules.
+    /// Whether Python is installed and has the named modules.
     static func has(_ modules: String) -> Bool { succeeds(executable, ["-c", "import \(modules)"]) }
 
     static let hasRedis = has("redis")
 
     static func script(_ name: String) -> String { Checkout.root + "/Tests/Server/ClusterTests/Clients/" + name }
 
-    /// Runs one of the scripts to its end.
+    /// Runs one of the scripts to completion.
     static func run(_ script: String, _ arguments: [String], within seconds: Double = 120) async throws
         -> (exit: ChildProcess.Exit, lines: [String])
     {
         try await Executable.run(executable, [Self.script(script)] + arguments, within: seconds)
     }
 
-    /// Starts one of the scripts; it is killed when `body` ends.
+    /// Starts one of the scripts; it is killed when `body` returns.
     static func with<Result>(
         _ script: String,
         _ arguments: [String],
@@ -40,12 +40,12 @@ enum Python {
     }
 }
 
-/// A program of Debian's; nil where it is not installed.
+/// The path of a system program, or nil if it is not installed.
 func installed(_ name: String) -> String? {
     ["/usr/bin/", "/usr/local/bin/"].map { $0 + name }.first { FileManager.default.isExecutableFile(atPath: $0) }
 }
 
-/// Whether a program is there and ends without an error.
+/// Whether a program is installed and exits successfully.
 func succeeds(_ executable: String, _ arguments: [String]) -> Bool {
     guard FileManager.default.isExecutableFile(atPath: executable) else { return false }
     let check = Process()
@@ -58,7 +58,7 @@ func succeeds(_ executable: String, _ arguments: [String]) -> Bool {
     return check.terminationStatus == 0
 }
 
-/// The options of a cluster that Redis clients reach.
+/// Options for a cluster with Redis listeners.
 func redisClients(keyPartitions: Int = 1, sections: String = "") -> ProcessCluster.Options {
     var options = ProcessCluster.Options()
     options.hasRedisClients = true

@@ -6,7 +6,7 @@ import WebSocket
 
 @testable import vencejo
 
-/// A WebSocket connection that does nothing by itself: the test says and hears every frame.
+/// A raw WebSocket connection: the test sends and receives every frame itself.
 final class PlainSocket: Sendable {
     private struct State {
         var received: [String] = []
@@ -16,7 +16,7 @@ final class PlainSocket: Sendable {
 
     private let descriptor: Int32
     private let state: Lock<State>
-    /// The status of the answer to the upgrade.
+    /// The HTTP status of the upgrade response.
     let status: Int
 
     private init(descriptor: Int32, status: Int) {
@@ -25,9 +25,9 @@ final class PlainSocket: Sendable {
         state = Lock(State())
     }
 
-    /// Connects to `target` on loopback and upgrades. When the answer is not 101 the socket is closed and `status`
-    /// says what it was; 0 for a connection that ended without an answer. With a `receiveBuffer` of the kernel, nothing
-    /// is read until `read` is called.
+    /// Connects to `target` on loopback and upgrades. If the response is not 101, the socket is closed and `status`
+    /// holds the code, or 0 if there was no response. `receiveBuffer` sets the kernel's buffer size and defers reading
+    /// until `read` is called.
     static func connect(
         _ port: Int,
         _ target: String,
@@ -68,7 +68,7 @@ final class PlainSocket: Sendable {
 
     deinit { Glibc.close(descriptor) }
 
-    /// A TCP connection to loopback that gives up reading after 20 s.
+    /// A TCP connection to loopback with a read timeout of 20 s.
     static func dial(_ port: Int) throws -> Int32 {
         let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
         guard descriptor >= 0 else { throw ClusterFailure("no socket: \(String(cString: strerror(errno)))") }
@@ -102,7 +102,7 @@ final class PlainSocket: Sendable {
         }
     }
 
-    /// Reads from here on.
+    /// Starts reading.
     func read() { Thread.detachNewThread { self.readFrames() } }
 
     private func readFrames() {
@@ -144,24 +144,24 @@ final class PlainSocket: Sendable {
     /// All text frames so far.
     var received: [String] { state.withLock { $0.received } }
     var isEnded: Bool { state.withLock { $0.isEnded } }
-    /// Of the server's close frame.
+    /// From the server's close frame.
     var closeCode: UInt16? { state.withLock { $0.closeCode } }
 
-    /// The same as JSON objects.
+    /// The text frames, parsed as JSON objects.
     var objects: [[String: Any]] {
         received.flatMap { $0.split(separator: "\n") }.compactMap {
             try? JSONSerialization.jsonObject(with: Data($0.utf8)) as? [String: Any]
         }
     }
 
-    /// Waits for an object that fits.
+    /// Waits for a matching object.
     func await(within seconds: Double = 20, _ fits: ([String: Any]) -> Bool) async throws -> [String: Any] {
         var found: [String: Any]?
         _ = try await eventually(within: seconds) {
             found = objects.first(where: fits)
             return found != nil
         }
-        guard let found else { throw ClusterFailure("did not come; received \(received.suffix(5))") }
+        guard let found else { throw ClusterFailure("did not arrive; received \(received.suffix(5))") }
         return found
     }
 

@@ -15,15 +15,15 @@ extension ProcessCluster {
         case replaced
         /// As `rsync -a --delete` does it: `LOCK` stays, and the other files are new.
         case synced
-        /// `cp -a image/. data/`: files are written over, and newer ones stay.
+        /// `cp -a image/. data/`: files are overwritten, and newer ones stay.
         case overwritten
-        /// A snapshot of the volume: nothing in the directory shows it.
+        /// A volume snapshot, which leaves no trace in the directory.
         case blocks
     }
 
     func image(_ index: Int) -> String { "\(directory)/image\(index)" }
 
-    /// The node stands still meanwhile, as for a snapshot.
+    /// The node is paused meanwhile, as for a snapshot.
     func takeImage(_ index: Int) async throws {
         try? FileManager.default.removeItem(atPath: image(index))
         pause(index)
@@ -39,7 +39,7 @@ extension ProcessCluster {
             }
         }
         try await copy(image(index) + "/.", to: data)
-        // Without a seal, a node is as unsuspecting as with one that a snapshot has brought back intact.
+        // A missing seal raises no suspicion, just like a seal that a snapshot restored intact.
         if way == .blocks { try files.removeItem(atPath: data + "/SEAL") }
     }
 
@@ -63,17 +63,17 @@ extension ProcessCluster {
         return try #require(position)
     }
 
-    /// The next start of the node believes that its machine was started meanwhile.
+    /// Makes the node believe on its next start that its machine has rebooted.
     func reboot(_ index: Int) throws {
         let file = URL(fileURLWithPath: nodes[index].data + "/meta/directory")
         guard let stored = try? Data(contentsOf: file) else { return }
         var record = try stored.withUnsafeBytes { try MetaFormat.decode(name: "directory", $0) }
-        // The id of the machine's start ends before the last two bytes.
+        // The boot id ends before the last two bytes.
         record[record.count - 3] = UInt8(ascii: "x")
         try Data(MetaFormat.encode(name: "directory", bytes: record)).write(to: file)
     }
 
-    /// Waits until the others have saved how far each node is.
+    /// Waits until the others have saved each node's progress.
     func awaitMarks() async throws { try await Task.sleep(for: .milliseconds(1700)) }
 
     /// Starts all nodes, and waits until they have agreed on the newest feature level and saved that.
@@ -84,7 +84,7 @@ extension ProcessCluster {
         }
     }
 
-    /// Whether a node has had an event with these words.
+    /// Whether a node has recorded an event that contains these words.
     func hasEvent(_ text: String, at indices: [Int] = [0, 1, 2]) async throws -> Bool {
         for index in indices where try await status(index).events.contains(where: { $0.text.contains(text) }) {
             return true
@@ -92,7 +92,7 @@ extension ProcessCluster {
         return false
     }
 
-    /// Starts a node that must refuse to, and returns its reason.
+    /// Starts a node that is expected to refuse to start, and returns its reason.
     func refusal(_ index: Int, environment: [String: String] = [:], arguments: [String]? = nil) async throws -> String {
         let child = try start(index, environment: environment, arguments: arguments)
         guard try await eventually(within: 20, { child.exit != nil }) else {
@@ -104,6 +104,6 @@ extension ProcessCluster {
 }
 
 extension StatusReport {
-    /// The cluster uses everything that this program supports.
+    /// The cluster uses everything that this version supports.
     var isAtNewestLevel: Bool { featureLevel == Int(FeatureLevel.newest) }
 }

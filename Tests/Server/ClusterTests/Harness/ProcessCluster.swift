@@ -12,7 +12,7 @@ import VencejoClient
 
 @testable import vencejo
 
-/// Nodes as real processes on loopback, with a configuration and data directories of their own. Made by `run`, which
+/// Nodes as real processes on loopback, with their own configuration and data directories. Created by `run`, which
 /// leaves nothing behind: no process, no file, no mount.
 final class ProcessCluster: Sendable {
     struct Node: Sendable {
@@ -21,7 +21,7 @@ final class ProcessCluster: Sendable {
         var mesh: Int
         var gossip: Int
         var admin: Int
-        /// Redis clients, those of a Redis Cluster, and those that ask Sentinels; 0: none.
+        /// The ports for plain Redis, Redis Cluster and Sentinel clients. 0 disables one.
         var resp: Int
         var respCluster: Int
         var sentinel: Int
@@ -34,19 +34,19 @@ final class ProcessCluster: Sendable {
     /// What differs between tests.
     struct Options: Sendable {
         var nodes = 3
-        /// How many of them, the first ones, are in the file that forms the cluster; nil: all. The others join it.
+        /// How many nodes, counted from the first, found the cluster (nil: all). The others join later.
         var founders: Int?
         /// `cluster`, `standalone`, `redis`, for which `run` starts a server, or `shim`: the server is a cluster.
         var mode = "cluster"
-        /// Where somebody else's server listens.
+        /// The address of an externally managed server.
         var redisPort: Int?
-        /// Keys of `[redis]`.
+        /// Settings for `[redis]`.
         var redisKeys = ""
-        /// Of redis-server.
+        /// Passed to redis-server.
         var redisArguments: [String] = []
         var partitions = 8
         var secret = "a-secret-of-the-tests-only"
-        /// TOML after `[cluster]`'s own keys. Nodes have several shards, as on real servers.
+        /// TOML after `[cluster]`'s own settings. Nodes have several shards, as on real servers.
         var clusterKeys = ProcessCluster.usualShards
         /// TOML of further sections.
         var sections = ""
@@ -56,13 +56,13 @@ final class ProcessCluster: Sendable {
         var zones = ["a", "b", "c", "d", "e"]
         var minFreeDisk = "0"
         var hasRedisClients = false
-        /// Of the keys of Redis clients.
+        /// For the Redis keyspace.
         var keyPartitions = 1
         var environment: [String: String] = [:]
         var logLevel = "info"
     }
 
-    /// The shards of each node, from a list such as "96,3". The last number holds for all further nodes.
+    /// The shard count of each node, from a list such as "96,3". The last number applies to all further nodes.
     private static let shards = (ProcessInfo.processInfo.environment["VENCEJO_TEST_SHARDS"] ?? "3")
         .components(separatedBy: ",")
     private static let usualShards = "threads = " + shards[shards.count - 1]
@@ -112,7 +112,7 @@ final class ProcessCluster: Sendable {
         try toml().write(toFile: configurationPath, atomically: true, encoding: .utf8)
     }
 
-    /// The nodes of the file that forms the cluster.
+    /// The founding nodes.
     var founders: [Node] { Array(nodes.prefix(options.founders ?? nodes.count)) }
 
     /// The configuration file. `secret` and `nodes` may differ for one that joins, or that must be refused.
@@ -178,7 +178,7 @@ final class ProcessCluster: Sendable {
             """
     }
 
-    // MARK: Life
+    // MARK: Lifecycle
 
     /// Runs `body` with a cluster that is not started yet. Whatever happens, its processes are killed and its files
     /// deleted afterwards; when `body` throws or records an issue, the nodes' last lines are printed.
@@ -253,7 +253,7 @@ final class ProcessCluster: Sendable {
         return child
     }
 
-    /// Starts one node with a file that has no other in it, to join by the gossip of the node `seed`.
+    /// Starts a node whose file lists only itself. It joins through the gossip address of `seed`.
     @discardableResult
     func start(_ index: Int, join seed: Int, secret: String? = nil) throws -> ChildProcess {
         let path = "\(directory)/\(nodes[index].id).toml"
@@ -303,7 +303,7 @@ final class ProcessCluster: Sendable {
         return exit
     }
 
-    /// SIGTERM; returns how it ended.
+    /// Sends SIGTERM and returns the exit status.
     @discardableResult
     func stop(_ index: Int) async -> ChildProcess.Exit? {
         guard let child = child(index) else { return nil }
@@ -313,7 +313,7 @@ final class ProcessCluster: Sendable {
         return exit
     }
 
-    /// On a busy machine, a process may answer some more requests before the thread that has got the signal runs.
+    /// On a busy machine, a process may answer some more requests before the thread that received the signal runs.
     func pause(_ index: Int) {
         guard let child = child(index) else { return }
         child.signal(SIGSTOP)
@@ -326,17 +326,17 @@ final class ProcessCluster: Sendable {
 
     func resume(_ index: Int) { child(index)?.signal(SIGCONT) }
 
-    /// All that the node has printed, over its restarts.
+    /// The node's whole output, across restarts.
     func log(_ index: Int) -> [String] { running.withLock { $0[index].lines } }
 
-    // MARK: Questions
+    // MARK: Queries
 
     func admin(_ index: Int) -> AdminClient { AdminClient(host: "127.0.0.1", port: nodes[index].admin) }
 
     func status(_ index: Int) async throws -> StatusReport { try await admin(index).status() }
 
-    /// Waits until these nodes (all) are ready and know an owner for every partition; a node that ends meanwhile is an
-    /// error at once.
+    /// Waits until these nodes (default: all) are ready and know an owner for every partition. Fails immediately if a
+    /// node exits.
     func awaitReady(_ indices: [Int]? = nil, within seconds: Double = 60) async throws {
         var reasons = ""
         let isReady = try await eventually(within: seconds) {
@@ -344,7 +344,7 @@ final class ProcessCluster: Sendable {
             for index in indices ?? Array(nodes.indices) {
                 if let exit = child(index)?.exit {
                     let last = log(index).suffix(2).joined(separator: " ↵ ")
-                    throw ClusterFailure("\(nodes[index].id) ended with \(exit): \(last)")
+                    throw ClusterFailure("\(nodes[index].id) exited with \(exit): \(last)")
                 }
                 if let reason = await admin(index).unreadiness() {
                     missing.append("\(nodes[index].id): \(reason)")
@@ -362,7 +362,7 @@ final class ProcessCluster: Sendable {
         Int(HashSlot.slot(of: Array(room.utf8))) * options.partitions / Int(HashSlot.count)
     }
 
-    /// The index of the room's owner as the nodes that answer see it, by the highest term; nil when nobody owns it.
+    /// The index of the room's owner in the highest term that any node reports, or nil if there is none.
     func owner(of room: String, asking: [Int]? = nil) async -> Int? {
         var best: (term: UInt64, owner: String)?
         for index in asking ?? Array(nodes.indices) where child(index) != nil {
@@ -374,7 +374,7 @@ final class ProcessCluster: Sendable {
         return best.flatMap { found in nodes.firstIndex { $0.id == found.owner } }
     }
 
-    /// A connected client whose first choice is node `index`; `alone` keeps it from going elsewhere.
+    /// A connected client whose first choice is node `index`; `alone` disables failover.
     func client(_ index: Int, alone: Bool = false, _ change: (inout ClientSettings) -> Void = { _ in }) async throws
         -> VencejoClient
     {
@@ -420,7 +420,7 @@ struct ClusterFailure: Error, CustomStringConvertible {
     init(_ description: String) { self.description = description }
 }
 
-/// Asks every 20 ms until `condition` holds; false after `seconds`.
+/// Polls every 20 ms until `condition` holds. Returns false after `seconds`.
 func eventually(within seconds: Double, _ condition: () async throws -> Bool) async throws -> Bool {
     let clock = ContinuousClock()
     let end = clock.now + .seconds(seconds)
@@ -445,15 +445,15 @@ enum Executable {
         for folder in candidates where FileManager.default.isExecutableFile(atPath: folder + "/vencejo") {
             return folder + "/vencejo"
         }
-        throw ClusterFailure("no vencejo beside the tests; build it or name it by VENCEJO_BIN")
+        throw ClusterFailure("no vencejo next to the tests; build it or set VENCEJO_BIN")
     }
 
-    /// This process's environment without the variables that a node would take for settings, and `more`.
+    /// This process's environment without the variables that a node would read as settings, plus `more`.
     static func environment(_ more: [String: String] = [:]) -> [String: String] {
         ProcessInfo.processInfo.environment.filter { !$0.key.hasPrefix("VENCEJO_") }.merging(more) { $1 }
     }
 
-    /// Runs a program to its end; its lines and its exit.
+    /// Runs a program to completion, and returns its output and exit status.
     static func run(
         _ executable: String,
         _ arguments: [String],
@@ -465,12 +465,12 @@ enum Executable {
         guard try await eventually(within: seconds, { child.exit != nil }) else {
             child.signal(SIGKILL)
             _ = await child.wait()
-            throw ClusterFailure("\(executable) \(arguments) did not end: \(lines.all.suffix(5))")
+            throw ClusterFailure("\(executable) \(arguments) did not exit: \(lines.all.suffix(5))")
         }
         return (await child.wait(), lines.all)
     }
 
-    /// Runs `vencejo` to its end.
+    /// Runs `vencejo` to completion.
     static func run(_ arguments: [String], environment: [String: String] = [:], within seconds: Double = 60)
         async throws -> (exit: ChildProcess.Exit, lines: [String])
     {
@@ -495,7 +495,7 @@ final class Lines: Sendable {
 enum FreePorts {
     private static let next = Lock(Int.random(in: 18_000..<26_000))
 
-    /// Below the range from which the kernel takes the ports of outgoing connections; free at this moment.
+    /// Ports that are currently free, below the kernel's ephemeral range.
     static func take(_ count: Int) throws -> [Int] {
         try next.withLock { next in
             var ports: [Int] = []

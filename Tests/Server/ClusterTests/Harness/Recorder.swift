@@ -19,19 +19,19 @@ final class Recorder: Sendable {
     }
 
     private let state = Lock(State())
-    /// The machine's monotonic clock: one for all that this process records.
+    /// The monotonic clock, shared by everything that this process records.
     static func now() -> Instant { Instant(nanoseconds: NIODeadline.now().uptimeNanoseconds) }
 
     var history: History { state.withLock { $0.history } }
-    /// Problems of the clients that are not the checker's business, e.g. a subscription that ended.
+    /// Client problems that the checker does not cover, such as a subscription that ended.
     var failures: [String] { state.withLock { $0.failures } }
-    /// Sessions that lost their connection, by now.
+    /// Sessions that have lost their connection so far.
     var disconnects: Int { state.withLock { $0.disconnects } }
     func acknowledged(in room: String) -> Int { state.withLock { $0.acknowledged[room] ?? 0 } }
     func last(of process: UInt32) -> UInt64 { state.withLock { $0.last[process] ?? 0 } }
 
-    /// Publishes `{"m":message}` until it is acknowledged or `giveUp` says so; the key makes repeats harmless. One
-    /// record for the whole message.
+    /// Publishes `{"m":message}` until it is acknowledged or `giveUp` returns true. The idempotency key makes retries
+    /// safe. All attempts share one record.
     func publish(
         _ client: VencejoClient,
         room: String,
@@ -90,7 +90,7 @@ final class Recorder: Sendable {
                 state.withLock { state in
                     state.connection += 1
                     let last = state.last[process]
-                    // A recovered session goes on where it was: nothing is declared, and the checker finds any hole.
+                    // A recovered session resumes at its position. No gap is declared, so the checker finds any hole.
                     guard last == nil || !recovered || !wasRecovering else { return }
                     let offset = position?.offset ?? 0
                     append(&state, .subscribe, room, position?.epoch, process, 0, offset, now)
@@ -118,7 +118,7 @@ final class Recorder: Sendable {
 
     func note(_ text: String) { state.withLock { $0.failures.append(text) } }
 
-    /// A fault on a node, for the record.
+    /// Records a fault on a node.
     func fault(_ node: Int, _ kind: UInt64, from: Instant) {
         state.withLock {
             $0.history.records.append(
@@ -143,7 +143,7 @@ final class Recorder: Sendable {
         _ offset: UInt64,
         _ now: Instant
     ) {
-        // A gap says no epoch: it is in the session's own.
+        // A gap carries no epoch, so it belongs to the session's.
         let number =
             epoch.map { state.history.epochs.number(of: String($0)) }
             ?? state.history.records.last { $0.process == process && $0.epoch != 0 }?.epoch ?? 0
@@ -167,7 +167,7 @@ final class Recorder: Sendable {
         UInt64(String(decoding: data.filter { (48...57).contains($0) }, as: UTF8.self)) ?? 0
     }
 
-    /// Everything that `client`'s node returns of a room.
+    /// A room's whole history, as returned by `client`'s node.
     func read(_ client: VencejoClient, room: String, replica: UInt64) async throws -> ReplicaLog {
         var position = RoomPosition(epoch: try await client.history(room, limit: 0).top.epoch, offset: 0)
         var entries: [ReplicaLog.Entry] = []

@@ -3,7 +3,7 @@ import Glibc
 import Locks
 import RESP
 
-/// A connection of a Redis client that does nothing by itself. It speaks RESP3, where messages are apart from replies.
+/// A raw Redis connection. It uses RESP3, which distinguishes pushed messages from replies.
 final class RedisSocket: Sendable {
     private struct State {
         var replies: [RESPValue] = []
@@ -13,7 +13,7 @@ final class RedisSocket: Sendable {
         var isReading = false
     }
 
-    /// What a subscriber heard.
+    /// A message that a subscriber received.
     struct Message: Equatable {
         /// `message`, `pmessage` or `smessage`.
         var kind: String
@@ -29,7 +29,7 @@ final class RedisSocket: Sendable {
 
     deinit { Glibc.close(descriptor) }
 
-    /// `receiveBuffer` of the kernel, for one that will not read.
+    /// `receiveBuffer` sets the kernel's buffer size, for a client that will not read.
     static func connect(_ port: Int, receiveBuffer: Int32 = 0) async throws -> RedisSocket {
         let descriptor = try PlainSocket.dial(port)
         if receiveBuffer > 0 {
@@ -44,13 +44,13 @@ final class RedisSocket: Sendable {
         return socket
     }
 
-    /// Reads from here on.
+    /// Starts reading.
     func read() {
         let isFirst = state.withLock { state in
             defer { state.isReading = true }
             return !state.isReading
         }
-        // It keeps itself alive until the connection ends.
+        // It keeps itself alive until the connection closes.
         if isFirst { Thread.detachNewThread { self.readReplies() } }
     }
 
@@ -93,7 +93,7 @@ final class RedisSocket: Sendable {
         }
     }
 
-    /// Writes commands; each is answered once, SUBSCRIBE and its like once for each name.
+    /// Writes commands. Each gets one reply, except that the SUBSCRIBE family gets one per name.
     func send(_ commands: [[String]]) {
         var bytes: [UInt8] = []
         for words in commands {
@@ -110,13 +110,13 @@ final class RedisSocket: Sendable {
         }
     }
 
-    /// One pipeline; the replies to it.
+    /// Sends a pipeline and returns its replies.
     func pipeline(_ commands: [[String]], within seconds: Double = 60) async throws -> [RESPValue] {
         let from = state.withLock { state in
             defer { state.asked += commands.count }
             return state.asked
         }
-        // A sender that nobody reads from would block its thread: what is long goes out in parts.
+        // Send long pipelines in parts, because a write that the peer does not read would block the thread.
         for start in stride(from: 0, to: commands.count, by: 100) {
             let part = Array(commands[start..<min(start + 100, commands.count)])
             send(part)

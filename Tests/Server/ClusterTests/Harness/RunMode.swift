@@ -2,12 +2,12 @@ import Effort
 import RedisProcess
 import Testing
 
-/// How a test's nodes share their rooms: what holds over one backplane holds over the other, and over a Redis
-/// that is another cluster's Redis listener.
+/// How a test's nodes share their rooms. The same behaviour is expected on either backplane, and when another cluster's
+/// Redis listener stands in for Redis.
 enum RunMode: String, CaseIterable, CustomTestStringConvertible {
     case cluster, redis, shim
 
-    var testDescription: String { self == .shim ? "redis, over a cluster's shim" : rawValue }
+    var testDescription: String { self == .shim ? "redis, over a cluster's Redis listener" : rawValue }
 
     /// The modes that this machine can run. `shim` needs a second cluster, so quick runs prefer redis-server.
     static var here: [RunMode] {

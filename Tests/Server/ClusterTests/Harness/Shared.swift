@@ -13,7 +13,7 @@ final class Shared<Value: Sendable>: Sendable {
 }
 
 extension Shared<UInt64> {
-    /// Counts on and returns the new value.
+    /// Increments the value and returns it.
     func next() -> UInt64 {
         change {
             $0 += 1

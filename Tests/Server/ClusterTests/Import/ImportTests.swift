@@ -10,7 +10,7 @@ import Testing
 extension RealProcesses {
     /// `vencejo import` from a real redis-server into real nodes.
     @Suite(.enabled(if: RedisProcess.isInstalled, "needs redis-server")) struct ImportTests {
-        /// Commands that make a function, and keys of all types in three databases, some of which expire. Every round
+        /// Commands that create a function, and keys of all types in three databases, some of which expire. Every round
         /// changes the same ones.
         private static func writes(_ round: Int, _ count: Int) -> [[String]] {
             let library = "#!lua name=lib\nredis.register_function('round', function() return \(round) end)"
@@ -170,7 +170,7 @@ extension RealProcesses {
             try await withSource(redisClients(), ["--repl-diskless-sync-delay", "0"]) { cluster, source in
                 let writer = try await RedisSocket.connect(source.port)
                 _ = try await writer.pipeline(Self.writes(0, 2000))
-                // The snapshot takes so long that the source dies within it.
+                // The snapshot takes so long that the source dies while sending it.
                 try await writer.call("CONFIG", "SET", "rdb-key-save-delay", "2000")
                 let lines = Lines()
                 let running = try cluster.launch(Self.importing(source.port, cluster), onLine: lines.append)
@@ -184,13 +184,13 @@ extension RealProcesses {
             }
         }
 
-        @Test("fields of hashes get their real deadlines when the import has caught up", .timeLimit(.minutes(3)))
+        @Test("hash fields get their real deadlines when the import has caught up", .timeLimit(.minutes(3)))
         func expiringFields() async throws {
             try await ProcessCluster.run(redisClients()) { cluster in
                 try await cluster.startAndAwaitReady()
                 let now = Int(Date().timeIntervalSince1970 * 1000)
                 let names = (0..<600).map { "f\($0)" }
-                // A file of Redis 7.4. Fields that have expired since then are still there when their time is extended.
+                // A file from Redis 7.4. Fields that have since expired survive while their deadlines are extended.
                 let commands = [
                     ["SELECT", "3"], ["HSET", "small", "a", "1", "b", "2", "c", "3"],
                     ["HPEXPIREAT", "small", "\(now - 5000)", "FIELDS", "2", "a", "b"],
@@ -216,7 +216,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("the files of a server are imported: an RDB file, and an AOF in parts", .timeLimit(.minutes(3)))
+        @Test("the files of a server are imported: an RDB file, and a multi-part AOF", .timeLimit(.minutes(3)))
         func files() async throws {
             try await withSource(redisClients(), ["--appendonly", "yes"]) { cluster, source in
                 let writer = try await RedisSocket.connect(source.port)

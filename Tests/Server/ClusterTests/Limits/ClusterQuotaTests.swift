@@ -19,7 +19,7 @@ extension RealProcesses {
             cluster_publish_rate = 1
             """
 
-        @Test("an SDK is told to try again if a namespace is full, also that of a room which the server gives it")
+        @Test("an SDK is told to retry if a namespace is full, even for a server-side subscription")
         func fullNamespaces() async throws {
             let personal = "\n[[namespace]]\nprefix = '#'\nanonymous_subscribe = true\ncluster_connections = 2"
             let options = ProcessCluster.Options(

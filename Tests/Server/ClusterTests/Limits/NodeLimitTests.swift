@@ -21,7 +21,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a node with many shards takes exactly max_connections clients, and is ready until it has them")
+        @Test("a node with many shards accepts exactly max_connections clients, and is ready until it has them")
         func connections() async throws {
             try await run("[limits]\nmax_connections = 24") { cluster in
                 var clients: [PlainSocket] = []
@@ -38,7 +38,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("the rate of upgrades is not multiplied by the shards")
+        @Test("the upgrade rate limit is not multiplied by the shard count")
         func upgrades() async throws {
             try await run("[limits]\nupgrades_per_second = 2") { cluster in
                 let start = ContinuousClock.now
@@ -105,7 +105,7 @@ extension RealProcesses {
                 for _ in 0..<60 { #expect(try await publish(), "all clients are still connected") }
                 let queued = try await cluster.total(of: "queue_size")
                 #expect(queued > count * limit / 4 && queued <= count * limit)
-                // The clients were sent 48 MB. The allocator's slack and the publisher's buffers need some room.
+                // The clients were sent 48 MB. The allocator's slack and the publisher's buffers need a margin.
                 #expect(try memory() - before <= count * limit + (8 << 20))
                 for client in clients { client.close() }
                 #expect(try await eventually(within: 30) { try await cluster.total(of: "queue_size") == 0 })
@@ -125,7 +125,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a node whose log nobody reads serves on, counts the dropped lines, and still stops")
+        @Test("a node whose log nobody reads keeps serving, counts the dropped lines, and still stops")
         func unreadLog() async throws {
             let options = ProcessCluster.Options(nodes: 1, mode: "standalone")
             try await ProcessCluster.run(options) { cluster in

@@ -9,7 +9,7 @@ import Testing
 
 extension RealProcesses {
     @Suite struct OverloadTests {
-        @Test("the largest broadcasts succeed at once without a reset of a link", arguments: ["user:", "best:"])
+        @Test("concurrent broadcasts of maximum size succeed without resetting a link", arguments: ["user:", "best:"])
         func broadcasts(prefix: String) async throws {
             var options = ProcessCluster.Options()
             // What a node with 512 MiB chooses.
@@ -42,7 +42,7 @@ extension RealProcesses {
         #expect(budget.pendingBytes + partitions + budget.walFileBytes * (budget.sealedFiles + 1) <= mebibytes << 19)
     }
 
-    @Test("a large node keeps the sizes of its settings")
+    @Test("a large node keeps the configured sizes")
     func large() {
         let configuration = ClusterConfiguration()
         let budget = MemoryBudget(configuration, memory: 16 << 30)

@@ -158,7 +158,7 @@ import Testing
         #expect(String(describing: error).contains("Redis mode has no cluster-wide quotas"))
     }
 
-    @Test("the rate of an address depends on role and priority, covers an IPv6 network, and spares proxies")
+    @Test("the rate limit per address depends on role and priority, covers an IPv6 network, and exempts proxies")
     func addresses() throws {
         let text = "[limits]\npublishes_per_address = 2\n[[role]]\nname = 'staff'\npublishes_per_address = 4"
         let rates = try #require(AddressRates(try load(text)))

@@ -44,7 +44,7 @@ extension RealProcesses {
                     #expect(sockets.allSatisfy { $0.status == 101 })
                     for socket in sockets { socket.close() }
                 }
-                // The first ones make the tables and pools that stay.
+                // The first connections allocate long-lived hash tables and pools.
                 for _ in 0..<10 { try await round() }
                 _ = try await eventually(within: 20) { try await cluster.status(0).connections == 0 }
                 let before = Self.descriptors(pid)
@@ -69,7 +69,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "near the descriptor limit new connections are refused, and the others live on",
+            "near the descriptor limit new connections are refused, and existing ones stay open",
             .timeLimit(.minutes(3))
         )
         func fewDescriptors() async throws {
@@ -99,21 +99,21 @@ extension RealProcesses {
                 #expect(child.exit == nil)
                 first.send(#"{"type":"ping"}"#)
                 _ = try await first.await { $0["type"] as? String == "pong" }
-                // The admin port answers too: it does not starve with the clients.
+                // The admin port still responds: clients cannot starve it of descriptors.
                 #expect(try await cluster.admin(0).get("/health/live").status == 200)
                 for socket in sockets { socket.close() }
                 sockets = []
                 let isOpen = try await eventually(within: 20) {
                     try PlainSocket.connect(port, "/ws").status == 101
                 }
-                #expect(isOpen, "there is room again")
+                #expect(isOpen, "connections are accepted again")
                 #expect(lines.contains("descriptor"), "a warning names the limit: \(lines.all)")
                 child.signal(SIGTERM)
                 #expect(await child.wait() == .code(0))
             }
         }
 
-        @Test("the loops keep their pace under load", .timeLimit(.minutes(3)))
+        @Test("the event loops keep up under load", .timeLimit(.minutes(3)))
         func lag() async throws {
             try await ProcessCluster.run(Self.standalone()) { cluster in
                 try await cluster.startAndAwaitReady()
@@ -140,7 +140,7 @@ extension RealProcesses {
                 let worst = try #require(lines.compactMap { Double($0.split(separator: " ").last ?? "") }.max())
                 print("4000 publishes from 20 connections, 20 subscribers: worst loop lag \(worst) s")
                 #expect(worst < 2)
-                // The buckets count the ticks up to their bounds, so all ticks are in those above the worst one.
+                // Buckets are cumulative, so those above the worst lag contain all ticks.
                 let buckets = metrics.split(separator: "\n").filter { $0.contains("_lag_seconds_bucket{") }.map {
                     line in
                     (
@@ -166,7 +166,7 @@ extension RealProcesses {
             try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
             let mounted = try await Executable.run("mount", ["-t", "tmpfs", "-o", "size=40m", "tmpfs", folder])
             guard mounted.exit == .code(0) else {
-                // A container without the privilege: the test did not run, and that must be seen.
+                // An unprivileged container cannot run this test. Make that visible.
                 Issue.record("cannot mount a tmpfs here: \(mounted.lines)", severity: .warning)
                 return
             }
@@ -184,7 +184,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "a node whose disk is unmounted or becomes read-only under it says so and ends, and the others go on",
+            "a node whose disk is unmounted or turns read-only reports it and exits, and the others continue",
             .enabled(if: canMount, "needs root to mount a tmpfs"),
             .timeLimit(.minutes(1)),
             arguments: ["was deleted or unmounted", "is read-only"]
@@ -240,12 +240,12 @@ extension RealProcesses {
             }
             print("full disk after \(acknowledged.count) messages: \(refusal.map { "\($0)" } ?? "never refused")")
             #expect(refusal != nil, "24 MiB do not hold 36 MB")
-            #expect(cluster.child(0)?.exit == nil, "the node lives on")
-            let isTold = try await eventually(within: 20) { try await !cluster.status(0).diskHealthy }
-            #expect(isTold, "status says that the log cannot be written")
+            #expect(cluster.child(0)?.exit == nil, "the node keeps running")
+            let isReported = try await eventually(within: 20) { try await !cluster.status(0).diskHealthy }
+            #expect(isReported, "status says that the log cannot be written")
             let health = try await cluster.admin(0).get("/health/cluster")
             #expect(health.status == 503 && health.text.contains("are full"))
-            #expect(await cluster.admin(0).unreadiness() == nil, "no other node has more room")
+            #expect(await cluster.admin(0).unreadiness() == nil, "no other node has more space")
 
             let received = Shared(0)
             let events = client.subscribe("best:full")
@@ -254,7 +254,7 @@ extension RealProcesses {
                 _ = try? await client.publish("best:full", Array("1".utf8))
                 return received.value > 0
             }
-            #expect(isServed, "best effort goes on")
+            #expect(isServed, "best-effort delivery continues")
 
             try FileManager.default.removeItem(atPath: ballast)
             let clock = ContinuousClock()
@@ -279,7 +279,7 @@ extension RealProcesses {
                 if page.messages.isEmpty { break }
             }
             for (offset, payload) in acknowledged where kept[offset] != payload {
-                Issue.record("acknowledged message at \(offset) is not there")
+                Issue.record("acknowledged message at \(offset) is missing")
             }
             await reader.close()
             await client.close()

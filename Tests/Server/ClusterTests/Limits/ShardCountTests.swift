@@ -62,7 +62,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a lost peer is one event of a node, not one of each shard")
+        @Test("a lost peer is reported once per node, not once per shard")
         func oneEvent() async throws {
             try await ProcessCluster.run(options(nodes: 3, shards: 8)) { cluster in
                 try await cluster.startAndAwaitReady()

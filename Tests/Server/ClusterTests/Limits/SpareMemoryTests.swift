@@ -3,7 +3,7 @@ import Testing
 @testable import Node
 
 @Suite struct SpareMemoryTests {
-    @Test("after a burst, the log is sealed once and memory is released a few times, but not while writes go on")
+    @Test("after a burst, the log is sealed once and memory is released a few times, but not during writes")
     func lull() {
         var lull = Lull()
         func look(_ worked: Double, _ kibibytes: UInt64) -> String {
@@ -15,10 +15,10 @@ import Testing
         #expect((0..<5).map { look(0, 5001 + $0) } == ["seal", "release", "release", "release", "-"])
     }
 
-    @Test("a small node gives back a few megabytes that were freed without noticeable work")
+    @Test("a small node releases a few megabytes that were freed without noticeable work")
     func smallNode() { #expect(SpareMemory.threshold(in: 1, worked: 0, residentBytes: 64 << 20) == 2 << 20) }
 
-    @Test("a quiet node gives spare memory back in every round, and a busy one within a minute if it is much")
+    @Test("an idle node releases spare memory every round, and a busy one releases large amounts within a minute")
     func rounds() {
         let minute = 60 / SpareMemory.interval
         for first in 1...minute {

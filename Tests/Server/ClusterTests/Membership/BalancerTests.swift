@@ -7,7 +7,7 @@ import Testing
 extension RealProcesses {
     @Suite struct BalancerTests {
         @Test(
-            "a full node is not ready, as its 503 says to clients, and is again when one leaves; its status stays well",
+            "a full node returns 503 and is not ready until a client leaves, but its status stays healthy",
             .timeLimit(.minutes(3))
         )
         func full() async throws {

@@ -6,12 +6,12 @@ import VencejoClient
 @testable import vencejo
 
 extension RealProcesses {
-    /// Ordinary changes of machines and disks: copies, images, wrong directories. Nothing that was acknowledged may be
-    /// lost in silence.
+    /// Routine changes to machines and disks: clones, images, wrong directories. No acknowledged data may be lost
+    /// silently.
     @Suite struct ChangeTests {
         private static let rooms = (0..<6).map { "change:\($0)" }
 
-        /// Publishes to every room by way of a node, and returns the last position of each.
+        /// Publishes to every room through a node, and returns the last position of each.
         @discardableResult
         private static func publish(_ cluster: ProcessCluster, by index: Int, _ count: Int = 1) async throws
             -> [String: RoomPosition]
@@ -39,7 +39,7 @@ extension RealProcesses {
             try FileManager.default.copyItem(atPath: cluster.nodes[index].data, toPath: "\(cluster.directory)/\(name)")
         }
 
-        /// Puts a copy in the place of the node's directory.
+        /// Replaces the node's directory with a clone.
         private static func restore(_ cluster: ProcessCluster, _ index: Int, from name: String) throws {
             try FileManager.default.removeItem(atPath: cluster.nodes[index].data)
             try FileManager.default.moveItem(
@@ -49,7 +49,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "two nodes restored from an older copy wait for the third, and all that was acknowledged is there",
+            "two nodes restored from an older image wait for the third, and nothing acknowledged is lost",
             .timeLimit(.minutes(2))
         )
         func twoRestored() async throws {
@@ -79,7 +79,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "a cluster restored from images of different moments is one cluster, with new epochs, and says so",
+            "a cluster restored from images of different ages is one cluster, with new epochs, and says so",
             .timeLimit(.minutes(2))
         )
         func allRestored() async throws {
@@ -102,7 +102,7 @@ extension RealProcesses {
                 for (room, top) in tops {
                     let (before, after) = (try #require(first[room]), try #require(last[room]))
                     #expect(top.offset >= before.offset && top.offset < after.offset)
-                    #expect(top.epoch != after.epoch, "offsets are used again")
+                    #expect(top.epoch != after.epoch, "offsets are reused")
                 }
                 // Reported for all partitions together, so a little after the first of them is served.
                 let isReported = try await eventually(within: 10) {
@@ -118,7 +118,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a node whose data directory is deleted under it ends, and the others go on", .timeLimit(.minutes(1)))
+        @Test("a node exits if its data directory is deleted, and the others continue", .timeLimit(.minutes(1)))
         func deleted() async throws {
             try await ProcessCluster.run { cluster in
                 try await cluster.startAndAwaitReady()
@@ -131,7 +131,7 @@ extension RealProcesses {
                 #expect(exit == .code(70))
                 #expect(cluster.log(2).contains { $0.contains("was deleted or unmounted") && $0.contains("restore") })
                 try await Self.publish(cluster, by: 0)
-                // Its disk is empty, and nobody takes it for a founder.
+                // Its disk is empty, but it must not be mistaken for a founder.
                 try cluster.start(2)
                 #expect(await cluster.child(2)?.wait() == .code(1))
                 #expect(cluster.log(2).contains { $0.contains("start it with --join") })
@@ -139,7 +139,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "nodes that ran alone become one cluster if they stored nothing; else they end and name their directories",
+            "nodes that ran alone form one cluster if they stored nothing, or else exit and name their directories",
             .timeLimit(.minutes(2))
         )
         func triedAlone() async throws {
@@ -160,7 +160,7 @@ extension RealProcesses {
                     try await Self.publish(cluster, by: index)
                     await cluster.stop(index)
                 }
-                // The first one goes on; the other must not be a second cluster beside it.
+                // The first node continues. The other must not form a second cluster (split brain).
                 try cluster.start(0)
                 try await cluster.awaitReady([0])
                 try cluster.start(1)

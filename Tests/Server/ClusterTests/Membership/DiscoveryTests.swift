@@ -7,7 +7,7 @@ import Testing
 @testable import vencejo
 
 extension RealProcesses {
-    /// What Redis clients are told of nodes that came and went while the cluster ran.
+    /// How Redis clients discover nodes that join or leave a running cluster.
     @Suite struct DiscoveryTests {
         /// Uses the ports that one node advertises on its Redis Cluster and Sentinel listeners.
         private struct Told: Equatable {
@@ -64,7 +64,7 @@ extension RealProcesses {
             return nil
         }
 
-        /// Waits until what each of the nodes `indices` tells is as `isRight` wants it.
+        /// Waits until what each node in `indices` advertises satisfies `isRight`.
         private static func await(
             _ cluster: ProcessCluster,
             _ indices: [Int],
@@ -72,8 +72,8 @@ extension RealProcesses {
             _ isRight: (Int, Told) -> Bool
         ) async throws {
             var last = ""
-            // A leadership that a busy target could not take is offered again, ever more seldom.
-            let isTold = try await eventually(within: 150) {
+            // A leadership transfer to a busy target is retried with backoff.
+            let isReported = try await eventually(within: 150) {
                 for index in indices {
                     guard let told = try? await ask(cluster.nodes[index]) else {
                         last = "\(cluster.nodes[index].id) does not answer"
@@ -84,7 +84,7 @@ extension RealProcesses {
                 }
                 return true
             }
-            if !isTold { throw ClusterFailure("not told: \(what); \(last)") }
+            if !isReported { throw ClusterFailure("not advertised: \(what); \(last)") }
         }
 
         private static func move(_ cluster: ProcessCluster, _ partition: Int, to node: String) async throws {
@@ -94,16 +94,16 @@ extension RealProcesses {
                 )
                 return result.exit == .code(0) || result.lines.contains { $0.contains("there already") }
             }
-            if !done { throw ClusterFailure("partition \(partition) does not go to \(node)") }
+            if !done { throw ClusterFailure("partition \(partition) did not move to \(node)") }
         }
 
         @Test(
             """
             a fourth node that none of the other files names: every node's CLUSTER SLOTS, SHARDS and \
-            NODES and the Sentinel face list it, as master and as replica, and list it no more when it has left; \
-            redis-py's RedisCluster works all the while
+            NODES and the Sentinel listener list it, as master and as replica, and drop it once it has left; \
+            redis-py's RedisCluster works throughout
             """,
-            .enabled(if: Python.hasRedis, "needs a Python with redis; see VENCEJO_PYTHON"),
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(10))
         )
         func comesAndGoes() async throws {
@@ -133,7 +133,7 @@ extension RealProcesses {
                             && told.sentinels.contains(fourth.sentinel) == (index != 3)
                             && told.sentinels.count == 3
                     }
-                    // Another one that has a copy leads again, and the fourth is one of its replicas.
+                    // Another replica leads again, with the fourth node as a follower.
                     let row = try #require(try await cluster.status(0).partitions.first { $0.id == first })
                     let heir = try #require(row.replicas.first { $0 != fourth.id })
                     try await Self.move(cluster, first, to: heir)
@@ -161,7 +161,7 @@ extension RealProcesses {
                     let errors = try #require(report["errors"] as? Int)
                     let final = try #require(report["final"] as? Int)
                     #expect(acknowledged > 500)
-                    #expect(report["distinct"] as? Int == acknowledged, "each value is told once")
+                    #expect(report["distinct"] as? Int == acknowledged, "each value is returned once")
                     #expect(final >= acknowledged && final <= acknowledged + errors, "\(report)")
                     #expect(try #require(report["silence"] as? Double) < 15)
                 }

@@ -33,7 +33,7 @@ extension RealProcesses {
                 _ = try await busy.await { ($0["id"] as? Int) == 1 }
                 _ = try await quick.await { ($0["type"] as? String) == "joined" }
 
-                // More than the kernel takes for a reader that stands still, and less than its queue holds.
+                // More than the kernel buffers for a stalled reader, but less than its queue holds.
                 let payload = String(repeating: "x", count: 8000)
                 let publisher = try await cluster.client(1, alone: true)
                 for number in 1...40 {
@@ -41,7 +41,7 @@ extension RealProcesses {
                 }
                 let isHeard = try await eventually(within: 20) { Self.numbers(quick).count == 40 }
                 #expect(isHeard, "\(quick.received.count)")
-                // Publishes on their way at the moment of the signal, from a client that does not wait for answers.
+                // Publishes in flight when the signal arrives, from a client that does not wait for replies.
                 let isStopped = Shared(false)
                 let sender = Task.detached {
                     var id = 100
@@ -86,7 +86,7 @@ extension RealProcesses {
 
         private static func numbers(_ socket: PlainSocket) -> [Int] { socket.objects.compactMap { $0["n"] as? Int } }
 
-        @Test("a second SIGTERM ends a node at once", .timeLimit(.minutes(3)))
+        @Test("a second SIGTERM stops a node immediately", .timeLimit(.minutes(3)))
         func impatient() async throws {
             var options = ProcessCluster.Options()
             options.nodes = 1
@@ -94,7 +94,7 @@ extension RealProcesses {
             options.hasRedisClients = true
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
-                // A client that never gets to its end.
+                // A client that never finishes reading.
                 let stuck = try await RedisSocket.connect(cluster.nodes[0].resp)
                 try await stuck.call("MULTI")
                 cluster.child(0)?.signal(SIGTERM)
@@ -112,7 +112,7 @@ extension RealProcesses {
 
         @Test(
             """
-            drain under load: nothing acknowledged is lost, the node is empty before its \
+            drain under load: nothing acknowledged is lost, the node is empty within its \
             budget, and serves again after undrain
             """,
             .timeLimit(.minutes(8))
@@ -144,11 +144,11 @@ extension RealProcesses {
                 #expect(try PlainSocket.connect(port, "/ws").status == 503)
                 let survey = try await Executable.run(["status"] + config)
                 let isShown = survey.lines.contains { $0.hasPrefix("n2") && $0.contains("drained") }
-                #expect(survey.exit == .code(0) && isShown, "it keeps its copies: \(survey.lines)")
+                #expect(survey.exit == .code(0) && isShown, "it keeps its replicas: \(survey.lines)")
                 let text = try await cluster.admin(1).get("/metrics").text
                 #expect(text.contains(#"drain_state{node="n2",state="empty"} 1"#))
 
-                // It stays empty: nobody gives it anything back.
+                // It stays empty: no leadership returns to it.
                 let acknowledged = load.acknowledged
                 try await Task.sleep(for: .seconds(5))
                 #expect(load.acknowledged > acknowledged)
@@ -173,7 +173,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "clients that do not go are cut off when the budget is over, and the command says so",
+            "remaining clients are disconnected when the budget runs out, and the command reports them",
             .timeLimit(.minutes(3))
         )
         func overBudget() async throws {
@@ -232,7 +232,7 @@ extension RealProcesses {
             }
         }
 
-        // MARK: Deaths
+        // MARK: Crashes
 
         @Test("the owner of a room is killed: no connection to another node is closed", .timeLimit(.minutes(5)))
         func survivors() async throws {
@@ -255,7 +255,7 @@ extension RealProcesses {
                 }
                 #expect(isOwned)
                 let publisher = try await cluster.client(others[0], alone: true)
-                // Best effort: again until everybody has heard one.
+                // Best effort: retry until every client has received one.
                 let isHeard = try await eventually(within: 30) {
                     _ = try? await publisher.publish(room, Array(#"{"n":1}"#.utf8))
                     return sockets.allSatisfy { !Self.numbers($0).isEmpty }
@@ -268,7 +268,7 @@ extension RealProcesses {
 
         @Test(
             """
-            two gateways of five are killed together: all clients are back within seconds, in no storm, and \
+            two gateways of five are killed together: all clients are back within seconds, with no storm, and \
             miss nothing
             """,
             .timeLimit(.minutes(8))
@@ -279,7 +279,8 @@ extension RealProcesses {
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady(within: 120)
                 let room = "batch:room"
-                // One of them is the room's owner, and the other has no copy: three copies survive one loss at a time.
+                // One is the room's owner and the other has no replica, because three replicas tolerate only one
+                // failure.
                 let partition = cluster.partition(of: room)
                 let row = try #require(try await cluster.status(0).partitions.first { $0.id == partition })
                 let owner = try #require(cluster.nodes.firstIndex { $0.id == row.owner })
@@ -316,7 +317,7 @@ extension RealProcesses {
                         let isPublished = try await eventually(within: 60) {
                             (try? await publisher.publish(room, Array("1".utf8), idempotencyKey: key)) != nil
                         }
-                        guard isPublished else { throw ClusterFailure("a publish is not taken for a minute") }
+                        guard isPublished else { throw ClusterFailure("a publish was not accepted within a minute") }
                     }
                 }
                 try await publish(50)

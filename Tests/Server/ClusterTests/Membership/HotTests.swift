@@ -7,10 +7,10 @@ import VencejoClient
 @testable import vencejo
 
 extension RealProcesses {
-    /// What an operator is told of load that is in one place.
+    /// How hot spots are reported to operators.
     @Suite struct HotTests {
         @Test(
-            "a hot room is told of by its owner: events, status, metrics and vencejo hot name it",
+            "a hot room's owner reports it in events, status, metrics and vencejo hot",
             .timeLimit(.minutes(3))
         )
         func hotRoom() async throws {
@@ -25,7 +25,7 @@ extension RealProcesses {
                     let client = try await cluster.client(index)
                     ended.append(
                         Task {
-                            // Seldom elsewhere: every partition has some load.
+                            // Publish elsewhere occasionally, so that every partition has some load.
                             var number = 0
                             while !Task.isCancelled {
                                 let other = number % 20 == 0
@@ -67,7 +67,7 @@ extension RealProcesses {
                 let metrics = try await cluster.admin(owner).get("/metrics").text
                 #expect(metrics.contains("partitions_hot{node=\"\(name)\"} 1\n"))
 
-                // It ends, and so does the alarm.
+                // The alert clears when the load stops.
                 for task in ended { task.cancel() }
                 let isCool = try await eventually(within: 60) {
                     try await cluster.status(owner).load?.partitions.contains { $0.hot } == false

@@ -45,7 +45,7 @@ import Testing
         #expect(!isElsewhere("198.51.100.1", seeds: ["two.example:7947"], isCopy: isCopy))
     }
 
-    @Test("a member's host name is resolved again, because it may stand for another machine here")
+    @Test("a member's host name is resolved again, because it may refer to another machine here")
     func names() {
         let addresses = MemberAddresses(listed: [], isRelocated: false)
         #expect(addresses.gossipSeeds(remembered, own: "n1") == ["two.example:7947"])

@@ -5,7 +5,7 @@ import Testing
 
 @testable import Node
 
-/// What a node keeps of the members for its next start.
+/// The member list that a node saves for its next start.
 @Suite struct MemberListTests {
     private func list() -> MemberList {
         var list = MemberList(nodes: [
@@ -16,14 +16,14 @@ import Testing
         return list
     }
 
-    @Test("what is written is read again, with the gossip's addresses where they are known")
+    @Test("the list round-trips, with gossip addresses where they are known")
     func roundTrip() throws {
         #expect(try MemberList(decoding: list().encoded) == list())
         let none = MemberList(nodes: [])
         #expect(try MemberList(decoding: none.encoded) == none)
     }
 
-    @Test("the first format is still read; a later one, what is cut off and what is too long are refused")
+    @Test("the first format is still readable; newer, truncated and overlong files are rejected")
     func formats() throws {
         var writer = ByteWriter()
         writer.writeVarint(2)

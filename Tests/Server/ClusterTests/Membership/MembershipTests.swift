@@ -12,11 +12,11 @@ import VencejoClient
 @testable import vencejo
 
 extension RealProcesses {
-    /// Members that come and go while messages flow.
+    /// Members that join and leave while messages flow.
     @Suite struct MembershipTests {
         private static let rooms = ["member:a", "member:b", "member:c"]
 
-        /// Where copies are: the nodes of each partition.
+        /// The nodes that hold each partition's replicas.
         private typealias Table = [Int: [String]]
 
         /// `founders` of `nodes` form the cluster; the others are there to join it.
@@ -36,7 +36,7 @@ extension RealProcesses {
         }
 
         /// Waits until the nodes `indices` are ready, list each other and nobody else, agree on one placement, and hold
-        /// the copies that it gives them and no others.
+        /// the replicas that it assigns them and no others.
         @discardableResult
         private static func settle(
             _ cluster: ProcessCluster,
@@ -51,16 +51,16 @@ extension RealProcesses {
                 var epochs: Set<UInt64> = []
                 for index in indices {
                     let name = cluster.nodes[index].id
-                    if let exit = cluster.child(index)?.exit { throw ClusterFailure("\(name) ended with \(exit)") }
+                    if let exit = cluster.child(index)?.exit { throw ClusterFailure("\(name) exited with \(exit)") }
                     guard let report = try? await cluster.status(index) else {
                         why = "\(name) does not answer"
                         return false
                     }
-                    why = "\(name): " + (problem(report, names) ?? "another placement than the others'")
+                    why = "\(name): " + (problem(report, names) ?? "its placement differs from the others'")
                     if problem(report, names) != nil { return false }
                     let alive = try? await cluster.metric("gossip_members", of: index, label: #"state="alive""#)
                     if alive != Double(names.count) {
-                        why = "\(name) hears gossip of \(alive ?? -1) nodes"
+                        why = "\(name) receives gossip from \(alive ?? -1) nodes"
                         return false
                     }
                     epochs.insert(report.placementEpoch)
@@ -73,32 +73,32 @@ extension RealProcesses {
             return table
         }
 
-        /// What is missing at the node that says so; nil: nothing.
+        /// Why the reporting node has not settled, or nil if it has.
         private static func problem(_ report: StatusReport, _ names: [String]) -> String? {
             if !report.ready { return report.reason }
             if report.nodes.map(\.name) != names { return "lists \(report.nodes.map(\.name))" }
             if let away = report.nodes.first(where: { $0.state != "up" && $0.state != "self" }) {
                 return "\(away.name) is \(away.state)"
             }
-            // Members are admitted first, and placed then.
+            // Members are admitted first and get replicas afterwards.
             if let new = names.first(where: { name in !report.partitions.contains { $0.replicas.contains(name) } }) {
-                return "\(new) has no copies"
+                return "\(new) has no replicas"
             }
             for row in report.partitions {
                 if row.owner == nil { return "partition \(row.id) has no owner" }
                 if row.faulty || row.replicas.contains(report.node) != (row.role != "none") {
-                    return "its copy of partition \(row.id) is \(row.faulty ? "being filled" : row.role)"
+                    return "its replica of partition \(row.id) is \(row.faulty ? "being filled" : row.role)"
                 }
             }
             return nil
         }
 
-        /// Copies at each node.
+        /// The number of replicas on each node.
         private static func shares(_ table: Table) -> [String: Int] {
             table.values.reduce(into: [:]) { shares, row in for node in row { shares[node, default: 0] += 1 } }
         }
 
-        /// `vencejo` with a command to the cluster; its output.
+        /// Runs a `vencejo` command against the cluster and returns its output.
         @discardableResult
         private static func command(_ cluster: ProcessCluster, _ arguments: String...) async throws -> [String] {
             let result = try await Executable.run(arguments + ["--config", cluster.configurationPath])
@@ -106,10 +106,10 @@ extension RealProcesses {
             return result.lines
         }
 
-        /// Waits until so many more publishes are acknowledged.
+        /// Waits until the given number of further publishes are acknowledged.
         private static func flow(_ load: Load, _ count: Int = 50) async throws {
             let goal = load.acknowledged + count
-            #expect(try await eventually(within: 60) { load.acknowledged >= goal }, "publishes go on")
+            #expect(try await eventually(within: 60) { load.acknowledged >= goal }, "publishes continue")
         }
 
         private static func judge(_ load: Load, _ what: String) async throws {
@@ -158,7 +158,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "one node grows into three without a restart; then any one may die and publishes go on",
+            "one node grows into three without a restart; then any one may die and publishes continue",
             .timeLimit(.minutes(5))
         )
         func growth() async throws {
@@ -184,10 +184,10 @@ extension RealProcesses {
         }
 
         @Test(
-            "nodes whose files list only themselves find each other's gossip after all were down",
+            "nodes whose files list only themselves find each other after a full restart",
             .timeLimit(.minutes(3))
         )
-        func strangersToTheirFiles() async throws {
+        func unlistedPeers() async throws {
             try await ProcessCluster.run(Self.options(1, of: 2, partitions: 4)) { cluster in
                 try await Self.form(cluster)
                 try cluster.start(1, join: 0)
@@ -202,7 +202,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "nodes that are all down, and come back at addresses that neither their files nor the log know, go on",
+            "a cluster recovers when all nodes restart at addresses unknown to their files and the log",
             .timeLimit(.minutes(3))
         )
         func moved() async throws {
@@ -226,7 +226,7 @@ extension RealProcesses {
 
         @Test(
             """
-            a node leaves under load: it ends by itself and nothing is lost; it comes back only with a wiped \
+            a node leaves under load: it exits by itself and nothing is lost; it comes back only with a wiped \
             directory, as a new node
             """,
             .timeLimit(.minutes(5))
@@ -240,8 +240,8 @@ extension RealProcesses {
                 let clock = ContinuousClock()
                 let began = clock.now
                 try await Self.command(cluster, "leave", "n4")
-                let hasEnded = try await eventually(within: 90) { cluster.child(3)?.exit != nil }
-                #expect(hasEnded, "n4 stops when it is empty")
+                let hasExited = try await eventually(within: 90) { cluster.child(3)?.exit != nil }
+                #expect(hasExited, "n4 stops when it is empty")
                 #expect(cluster.child(3)?.exit == .code(0))
                 print("leave: n4 is gone after \(clock.now - began)")
                 await cluster.kill(3)
@@ -262,9 +262,9 @@ extension RealProcesses {
         }
 
         @Test(
-            "a node that was forgotten ends by itself when it comes back with its old disk",
+            "a forgotten node exits when it comes back with its old disk",
             .timeLimit(.minutes(5)),
-            // Of two nodes, the one with the smaller name dials.
+            // Of two nodes, the one whose name sorts first dials.
             arguments: [0, 2]
         )
         func forget(_ index: Int) async throws {
@@ -274,7 +274,7 @@ extension RealProcesses {
                 await cluster.kill(index)
                 let name = cluster.nodes[index].id
                 let forget = ["forget", name, "--config", cluster.configurationPath]
-                // At first, the others still take it for alive.
+                // At first, the others still consider it alive.
                 let isForgotten = try await eventually(within: 60) {
                     try await Executable.run(forget).exit == .code(0)
                 }
@@ -282,8 +282,8 @@ extension RealProcesses {
                 try await Self.settle(cluster, [0, 1, 2].filter { $0 != index })
 
                 try cluster.start(index)
-                let hasEnded = try await eventually(within: 60) { cluster.child(index)?.exit != nil }
-                #expect(hasEnded && cluster.child(index)?.exit == .code(NodeError.leftStatus))
+                let hasExited = try await eventually(within: 60) { cluster.child(index)?.exit != nil }
+                #expect(hasExited && cluster.child(index)?.exit == .code(NodeError.leftStatus))
                 #expect(cluster.log(index).contains { $0.contains("vencejo forget") && $0.contains("--join") })
                 await cluster.kill(index)
             }
@@ -294,8 +294,8 @@ extension RealProcesses {
             try await ProcessCluster.run(Self.options(5, of: 5)) { cluster in
                 try await Self.form(cluster)
                 let table = try await Self.settle(cluster, [0, 1, 2, 3, 4])
-                // Two of three copies of this partition are away, and all nodes together still have a majority. The
-                // owner is there, and nobody tells the others that it cannot work.
+                // Two of this partition's three replicas are down, while the cluster as a whole still has a quorum. The
+                // owner is up, and the other nodes do not learn that it cannot make progress.
                 let away = try #require(table[0]).suffix(2)
                 let indices = cluster.nodes.indices.filter { away.contains(cluster.nodes[$0].id) }
                 for index in indices { await cluster.kill(index) }
@@ -327,15 +327,15 @@ extension RealProcesses {
                 await cluster.kill(2)
                 try FileManager.default.removeItem(atPath: cluster.nodes[2].data)
                 try cluster.start(2)
-                // The node ends at the first refusal, whichever of the others it comes from.
+                // The node exits on the first refusal, whichever of the others it comes from.
                 for indices in [[2], [0, 1]] {
-                    let isSaid = try await eventually(within: 30) {
+                    let isLogged = try await eventually(within: 30) {
                         indices.contains { index in
                             cluster.log(index).contains { $0.contains("data directory was replaced") }
                                 && cluster.log(index).contains { $0.contains("--join") }
                         }
                     }
-                    #expect(isSaid, "\(indices) say what to do")
+                    #expect(isLogged, "\(indices) say what to do")
                 }
                 #expect(await cluster.admin(2).unreadiness() != nil)
                 #expect(try await cluster.status(0).nodes.first { $0.name == "n3" }?.id == formerly)
@@ -388,15 +388,15 @@ extension RealProcesses {
             }
         }
 
-        // MARK: Strangers
+        // MARK: Foreign nodes
 
         @Test(
             """
-            a node with another secret does not get in, nor does one with a copied data directory, which ends
+            a node with a different secret is rejected, and one with a cloned data directory is rejected and exits
             """,
             .timeLimit(.minutes(5))
         )
-        func strangers() async throws {
+        func foreignNodes() async throws {
             try await ProcessCluster.run(Self.options(3, of: 5)) { cluster in
                 try await Self.form(cluster)
                 try await Self.settle(cluster, [0, 1, 2])
@@ -407,7 +407,7 @@ extension RealProcesses {
                 let isCounted = try await eventually(within: 30) {
                     try await cluster.metric("gossip_refused_total", of: 0, label: #"reason="unknown_key""#) ?? 0 > 2
                 }
-                #expect(isCounted, "its seed throws its packets away and says so")
+                #expect(isCounted, "its seed drops its packets and reports it")
                 for index in [0, 1, 2] {
                     let report = try await cluster.status(index)
                     #expect(report.nodes.map(\.name) == ["n1", "n2", "n3"])
@@ -428,22 +428,25 @@ extension RealProcesses {
                     4,
                     arguments: ["serve", "--config", path, "--join", "127.0.0.1:\(cluster.nodes[1].gossip)"]
                 )
-                let hasEnded = try await eventually(within: 60) { cluster.child(4)?.exit != nil }
-                #expect(hasEnded && cluster.child(4)?.exit != .code(0), "the copy does not run beside its original")
+                let hasExited = try await eventually(within: 60) { cluster.child(4)?.exit != nil }
+                #expect(
+                    hasExited && cluster.child(4)?.exit != .code(0),
+                    "the clone does not run alongside its original"
+                )
                 #expect(cluster.log(4).contains { $0.contains("was a data directory copied?") }, "and it says why")
                 try await Self.flow(load, 200)
                 await cluster.kill(4)
                 try await Self.settle(cluster, [0, 1, 2])
                 try await Self.flow(load)
                 #expect(load.recorder.disconnects == 0)
-                try await Self.judge(load, "strangers")
+                try await Self.judge(load, "foreign nodes")
             }
         }
 
         // MARK: Commands
 
         @Test(
-            "a partition moves by command to a node without a copy, under load; the events tell of it",
+            "vencejo move takes a partition to a node without a replica, under load, and events record it",
             .timeLimit(.minutes(5))
         )
         func move() async throws {
@@ -477,15 +480,15 @@ extension RealProcesses {
 
                 let lines = try await Self.command(cluster, "events", "--last", "1000")
                 #expect(lines.contains { $0.contains("  member  n4 belongs to the cluster") }, "\(lines)")
-                // Told by n4, which is not in the file.
+                // Reported by n4, which is not in the file.
                 #expect(lines.contains { $0.contains("  n4  owner  n4 owns p\(partition) in term") }, "\(lines)")
             }
         }
 
-        // MARK: Nine
+        // MARK: Nine nodes
 
         @Test(
-            "nine nodes settle, and the gossip of each does not grow with the cluster",
+            "nine nodes settle, and gossip traffic per node does not grow with the cluster",
             .thorough,
             .timeLimit(.minutes(5))
         )
@@ -501,7 +504,7 @@ extension RealProcesses {
                     try await Self.settle(cluster, nodes)
                     print("\(count) nodes settle in \(clock.now - began)")
                     #expect(clock.now - began < .seconds(60))
-                    #expect(try await Self.hasNoNews(cluster, nodes), "the news of who joined has been told")
+                    #expect(try await Self.hasNoNews(cluster, nodes), "the membership updates have spread")
                     let name = "gossip_bytes_out_total"
                     let (start, before) = (clock.now, try await Self.sum(cluster, nodes, name))
                     let streams = try await Self.sum(cluster, nodes, name, #"over="stream""#)
@@ -517,7 +520,7 @@ extension RealProcesses {
             }
         }
 
-        /// A counter over these nodes.
+        /// The sum of a counter over these nodes.
         private static func sum(_ cluster: ProcessCluster, _ nodes: [Int], _ name: String, _ label: String = "")
             async throws -> Double
         {
@@ -526,7 +529,8 @@ extension RealProcesses {
             return sum
         }
 
-        /// Waits for a second in which nearly all datagrams were probes and their answers; news travel in others.
+        /// Waits for a second in which nearly all datagrams were probes and acks. Membership updates use other
+        /// datagrams.
         private static func hasNoNews(_ cluster: ProcessCluster, _ nodes: [Int]) async throws -> Bool {
             try await eventually(within: 30) {
                 var counts: [Double] = []

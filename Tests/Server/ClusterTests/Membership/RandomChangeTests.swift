@@ -10,12 +10,12 @@ extension RealProcesses {
     /// Changes of machines, disks and files, two at a time and in any order. `VENCEJO_CHANGES` sets how many,
     /// `VENCEJO_SEED` which.
     @Suite struct RandomChangeTests {
-        @Test("changes in pairs and in any order lose nothing in silence", .timeLimit(.minutes(30)))
+        @Test("pairs of changes in any order lose nothing silently", .timeLimit(.minutes(30)))
         func anyOrder() async throws {
             let environment = ProcessInfo.processInfo.environment
             let count = environment["VENCEJO_CHANGES"].flatMap { Int($0) } ?? 4
             var random = Xoshiro256(seed: environment["VENCEJO_SEED"].flatMap { UInt64($0) } ?? 1)
-            // Like cards, so that no kind comes twice before all have come once.
+            // Drawn like cards from a deck, so that every kind occurs before any repeats.
             var changes: [ChangingCluster.Change] = []
             while changes.count < count + 1 { changes += ChangingCluster.Change.allCases.shuffled(by: &random) }
             let seed = random.next()
@@ -37,7 +37,7 @@ extension Array {
     }
 }
 
-/// Three nodes, what they have acknowledged, and what was done to them since they were last whole.
+/// Three nodes, what they have acknowledged, and what was done to them since they were last healthy.
 private struct ChangingCluster {
     enum Change: CaseIterable {
         case kill, stopAll, powerFailure, oldFile, emptyDirectory, foreignDirectory, exchangedDisks, clone
@@ -59,7 +59,7 @@ private struct ChangingCluster {
     private var named: [String: String] = [:]
     private var messages: [String: [String]] = [:]
     private var tops: [String: RoomPosition] = [:]
-    /// How many messages of each room all images have. Nil if there are none of the present members and messages.
+    /// How many messages of each room are in every image. Nil if no images match the current members and messages.
     private var imaged: [String: Int]?
 
     private var restored: [Int: ProcessCluster.Restoring] = [:]
@@ -104,7 +104,7 @@ private struct ChangingCluster {
             }
         }
         try await publish()
-        // A node that is not restored has everything, and knows how far the others were.
+        // A node that is not restored has everything, and knows the others' progress.
         if restores { try await cluster.awaitMarks() }
     }
 
@@ -171,7 +171,7 @@ private struct ChangingCluster {
         try files.moveItem(atPath: one + ".away", toPath: other)
     }
 
-    /// Makes the directory that of a cluster of its own, with a message.
+    /// Turns the directory into that of a separate cluster with one message.
     private func useAlone(_ index: Int, _ arguments: [String]) async throws {
         try cluster.start(index, environment: ["VENCEJO_CLUSTER_MODE": "standalone"], arguments: arguments)
         try await cluster.awaitReady([index])
@@ -181,7 +181,7 @@ private struct ChangingCluster {
         await cluster.stop(index)
     }
 
-    /// Runs a second process on a copy of the node's directory, at other ports.
+    /// Runs a second process on a clone of the node's directory, on other ports.
     private mutating func clone(_ index: Int) async throws {
         var nodes = cluster.nodes
         nodes[index].data = cluster.directory + "/clone"
@@ -204,7 +204,7 @@ private struct ChangingCluster {
         _ = await clone.wait()
     }
 
-    // MARK: Afterwards
+    // MARK: Verification
 
     private func serve(_ index: Int, file: String? = nil) -> [String] {
         ["serve", "--node", cluster.nodes[index].id, "--config", file ?? cluster.configurationPath]
@@ -225,11 +225,11 @@ private struct ChangingCluster {
         try cluster.start(index, environment: named, arguments: arguments)
     }
 
-    /// Starts what does not run, waits until the cluster is whole, and looks at what it has.
+    /// Starts the stopped nodes, waits until the cluster is healthy, and checks its data.
     private mutating func recover() async throws {
-        // Newer files among older ones make holes, and one log has to be whole. The nodes' logs would say so.
+        // Mixing newer and older files leaves holes, and one log must be intact. The nodes would log this.
         if restored.values.count(where: { $0 == .overwritten }) == 3 { try await restore(0, .synced) }
-        // Nobody is left who knows better, so the operator has to say it.
+        // No remaining node can detect the restore, so the operator must declare it.
         for (index, way) in restored where way == .blocks && restored.count == 3 {
             try Data().write(to: URL(fileURLWithPath: cluster.nodes[index].data + "/RESTORED"))
         }
@@ -238,23 +238,23 @@ private struct ChangingCluster {
         let isWhole = try await eventually(within: 60) {
             for index in 0...2 {
                 guard let exit = cluster.child(index)?.exit else { continue }
-                // A node that was told of its loss ends once, and its supervisor starts it again.
+                // A node that learns of its data loss exits once, and its supervisor restarts it.
                 guard exit == .code(70), unaware.removeValue(forKey: index) != nil else {
-                    throw ClusterFailure("n\(index + 1) ended with \(exit)")
+                    throw ClusterFailure("n\(index + 1) exited with \(exit)")
                 }
                 try start(index)
             }
             lack = await self.lack() ?? ""
             return lack.isEmpty
         }
-        guard isWhole else { throw ClusterFailure("the cluster is not whole: \(lack)") }
+        guard isWhole else { throw ClusterFailure("the cluster is not healthy: \(lack)") }
         try await check(floor: restored.count == 3 ? imaged : nil)
         // Messages that the images have may have been lost now.
         if restored.count == 3 { imaged = nil }
         (restored, joining, outdated) = ([:], nil, nil)
     }
 
-    /// What keeps the cluster from being whole, or nil.
+    /// Why the cluster is not healthy, or nil if it is.
     private func lack() async -> String? {
         for index in 0...2 {
             guard let report = try? await cluster.status(index) else { return "n\(index + 1) does not answer" }
@@ -281,8 +281,8 @@ private struct ChangingCluster {
         await client.close()
     }
 
-    /// Every node shows the same messages. All that were acknowledged are there, unless all disks went back: then at
-    /// least the first `floor` of each room, in a new epoch, and the loss is reported.
+    /// Every node must show the same messages, including all acknowledged ones. If all disks were rolled back, at least
+    /// the first `floor` of each room must remain, in a new epoch, and the loss must be reported.
     private mutating func check(floor: [String: Int]?) async throws {
         for room in Self.rooms {
             var seen: [[String]] = []

@@ -75,7 +75,10 @@ extension RealProcesses {
             }
         }
 
-        @Test("a command with a token is its user, and an expired token no guest", arguments: ["connect", "upgrade"])
+        @Test(
+            "a command acts as its token's user, and an expired token does not fall back to a guest",
+            arguments: ["connect", "upgrade"]
+        )
         func token(stage: String) async throws {
             var options = ProcessCluster.Options()
             options.nodes = 1
@@ -172,7 +175,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("the nodes of vencejo cluster end with it, even when it is killed", .timeLimit(.minutes(3)))
+        @Test("the nodes of vencejo cluster exit with it, even when it is killed", .timeLimit(.minutes(3)))
         func orphans() async throws {
             try await ProcessCluster.run { cluster in
                 let lines = Lines()
@@ -203,7 +206,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a file is made wider by nodes whose ports, zones and directories follow its own")
+        @Test("nodes added to a file follow its pattern of ports, zones and directories")
         func widerCluster() throws {
             let path = Checkout.root + "/cluster.toml"
             let three = try ClusterConfiguration.load(path: path, environment: [:])

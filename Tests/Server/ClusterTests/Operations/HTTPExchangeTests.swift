@@ -3,7 +3,7 @@ import Testing
 @testable import AdminClient
 
 @Suite struct HTTPExchangeTests {
-    @Test("a reply in chunks is put together, wherever they are cut, and not before its end has come")
+    @Test("a chunked response is reassembled wherever it is split, and only once it is complete")
     func chunks() {
         let head = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
         let reply = Array((head + "5\r\nredis\r\n3;x=1\r\n_up\r\nA\r\n 1\r\nrest 2\r\n0\r\n\r\n").utf8)

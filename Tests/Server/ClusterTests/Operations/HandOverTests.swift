@@ -10,7 +10,7 @@ import Testing
 @testable import ClusterConfiguration
 @testable import Node
 
-/// A setting that is read and checked, but that no component is given, does nothing and tells nobody.
+/// A setting that is parsed and validated but never passed to a component would be silently ignored.
 @Suite struct HandOverTests {
     /// Sections and settings that a part of the node reads from the configuration itself.
     private static let usedElsewhere: [String: [String]] = [
@@ -22,7 +22,7 @@ import Testing
         "RedisBridge": ["redis"],
         "NodeMetrics": ["slo"],
         "NodeSetup": ["cluster.threads", "cluster.io_uring", "cluster.busy_polling"],
-        "NodeDoors": ["gateway.listen_backlog", "gateway.rpc_url", "gateway.rpc_routes"],
+        "NodeListeners": ["gateway.listen_backlog", "gateway.rpc_url", "gateway.rpc_routes"],
         "ShimListeners": ["resp.cluster_redirects"],
         "ShardForwarders": [
             "lifecycle.stream", "lifecycle.stream_length", "auth.webhook_secret", "limits.webhook_backlog",
@@ -35,7 +35,7 @@ import Testing
             "limits.connections_per_address", "limits.connections_per_user", "limits.publishes_per_user",
         ],
         "the namespaces, which inherit them": ["log.retention_time", "log.retention_count", "log.retention_bytes"],
-        "the checks of the file": ["auth.allow_anonymous_on_public"],
+        "validation": ["auth.allow_anonymous_on_public"],
     ]
 
     private static let base: ClusterConfiguration = {
@@ -82,7 +82,7 @@ import Testing
             "\(broker) \(gateway) \(LogSettings(configuration)) \(NodeRESPServer.settings(configuration, own: own, id))"
     }
 
-    /// Values as they would stand in an environment variable.
+    /// Values as they would appear in an environment variable.
     private func values(_ type: String, _ allowed: String) -> [String] {
         switch type {
         case "boolean": ["true", "false"]
@@ -122,7 +122,7 @@ import Testing
                 _ = setting.assign(setting.parse($0), &$1.namespaces[0])
             }
         }
-        #expect(lost == [], "hand them over in ComponentSettings.swift, or add them to usedElsewhere")
+        #expect(lost == [], "pass them on in ComponentSettings.swift, or add them to usedElsewhere")
         #expect(elsewhere.subtracting(known).sorted() == [], "there are no such settings: remove them from the list")
     }
 }

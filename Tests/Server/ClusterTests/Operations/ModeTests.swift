@@ -14,11 +14,11 @@ extension RealProcesses {
     @Suite struct ModeTests {
         @Test(
             """
-            standalone: one node publishes, delivers, keeps history over a restart \
+            standalone: one node publishes, delivers, keeps history across a restart \
             and names its mode
             """,
             .timeLimit(.minutes(3)),
-            // A Redis that is switched off makes a standalone node, too.
+            // Disabling Redis also makes a node standalone.
             arguments: [("standalone", [:]), ("redis", ["REDIS_ENABLED": "false", "REDIS_URL": "redis://nowhere:1"])]
         )
         func standalone(_ mode: String, _ environment: [String: String]) async throws {
@@ -73,7 +73,7 @@ extension RealProcesses {
                 await cluster.kill(0)
                 try cluster.start(0)
                 try await cluster.awaitReady()
-                // The same client, back by itself.
+                // The same client has reconnected automatically.
                 let page = try await client.history("alone:room")
                 #expect(page.messages.map(\.offset) == [1, 2])
                 #expect(page.top.epoch == first.position?.epoch)
@@ -83,7 +83,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "what is wrong in the configuration stops the start with its key, its value and a reason",
+            "an invalid setting fails startup with its name, its value and a reason",
             arguments: [
                 ("mode = \"cluster\"", "mode = \"redis\"", ["cluster.mode", "redis", "backplane"]),
                 ("mode = \"cluster\"", "mode = \"swarm\"", ["cluster.mode", "swarm", "standalone"]),
@@ -113,7 +113,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("an environment variable overrides the file, and a misspelt one stops the start")
+        @Test("an environment variable overrides the file, and a misspelt one fails startup")
         func overrides() async throws {
             var options = ProcessCluster.Options()
             options.nodes = 1
@@ -145,7 +145,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a check of the configuration mentions files that a node could not read")
+        @Test("config check mentions files that a node could not read")
         func missingFiles() async throws {
             try await ProcessCluster.run { cluster in
                 let file = cluster.directory + "/files.toml"
@@ -173,7 +173,7 @@ extension RealProcesses {
             let result = try await Executable.run(["config", "check", "--config", path])
             #expect(result.exit == .code(0), "\(result.lines)")
             let production = try await Executable.run(["config", "check", "--production", "--config", path])
-            #expect(production.exit == .code(1), "it is for trials")
+            #expect(production.exit == .code(1), "it is for evaluation")
             #expect(production.lines.contains { $0.hasPrefix("open: cluster.secret: ") })
             let configuration = try ClusterConfiguration.load(path: path, environment: [:])
             func deliveryClass(_ room: String) -> ClusterConfiguration.DeliveryClass {

@@ -14,9 +14,9 @@ import Testing
 @testable import vencejo
 
 extension RealProcesses {
-    /// Commands of an operator who sits at one of the machines.
+    /// Commands that an operator runs on one of the cluster's machines.
     @Suite struct OperatorTests {
-        /// The file as n1's machine sees it: every address of an admin port leads to n1, and the secret is not here.
+        /// The file as n1's machine sees it: every admin address leads to n1, and the secret is absent.
         private static func seenFromFirst(_ cluster: ProcessCluster) throws -> String {
             var text = cluster.toml(secret: "change-me-before-leaving-loopback")
             for (index, node) in cluster.nodes.enumerated() {
@@ -32,14 +32,14 @@ extension RealProcesses {
         }
 
         @Test(
-            "on one machine, whose admin port alone is reached, commands reach the node that they name",
+            "commands reach the node that they name, even if only one admin port is reachable",
             .timeLimit(.minutes(5))
         )
         func throughAnother() async throws {
             try await ProcessCluster.run { cluster in
                 try await cluster.startAndAwaitReady()
                 let config = ["--config", try Self.seenFromFirst(cluster)]
-                // Each must have heard by gossip that the others understand such requests.
+                // Each node must first learn through gossip that the others support forwarded requests.
                 var whole = try await Executable.run(["status"] + config)
                 _ = try await eventually(within: 30) {
                     whole = try await Executable.run(["status"] + config)
@@ -80,7 +80,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("the audit log says who uses retained rooms, by whatever way in", .timeLimit(.minutes(3)))
+        @Test("the audit log records who uses retained rooms, over every protocol", .timeLimit(.minutes(3)))
         func audit() async throws {
             let log = FileManager.default.temporaryDirectory.path + "/audit-\(UUID()).log"
             defer { for name in [log, log + ".rooms"] { try? FileManager.default.removeItem(atPath: name) } }
@@ -111,7 +111,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "a node that has left is no reason for vencejo status to fail, whatever the file says",
+            "a node that has left does not fail vencejo status, whatever the file says",
             .timeLimit(.minutes(5))
         )
         func left() async throws {
@@ -136,7 +136,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "a program that passes nothing on is never taken for the node that a command names",
+            "an old version that cannot forward requests is never mistaken for the target node",
             .timeLimit(.minutes(1))
         )
         func olderProgram() async throws {
@@ -157,7 +157,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "SIGHUP: what can change does, a wrong file changes nothing, and the node goes on",
+            "SIGHUP applies reloadable settings, ignores an invalid file, and leaves the node running",
             .timeLimit(.minutes(3))
         )
         func reload() async throws {
@@ -196,7 +196,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("SIGHUP does not end a node that waits for the others of a new cluster", .timeLimit(.minutes(3)))
+        @Test("SIGHUP does not stop a node that is waiting for the rest of a new cluster", .timeLimit(.minutes(3)))
         func reloadEarly() async throws {
             try await ProcessCluster.run { cluster in
                 try cluster.start(0)
@@ -215,7 +215,7 @@ extension RealProcesses {
     }
 }
 
-/// The admin port of a program of feature level 1: it answers for itself, whoever is meant, and does not say who it is.
+/// An admin port at feature level 1. It answers for itself whichever node is addressed, and does not identify itself.
 private final class OldAdminPort: Sendable {
     let port: Int
     private let listener: Int32
@@ -265,7 +265,7 @@ private final class OldAdminPort: Sendable {
 }
 
 extension StatusReport {
-    /// What a node of version 0.1.0 says, which has a peer.
+    /// The status of a 0.1.0 node that has one peer.
     fileprivate static func former(_ node: String) -> StatusReport {
         var report = StatusReport(
             node: node,
@@ -297,7 +297,7 @@ extension StatusReport {
 }
 
 @Suite struct CommandValueTests {
-    @Test("during an upgrade from 0.1.0, nodes that answer on their own machines only count if the others see them")
+    @Test("during an upgrade from 0.1.0, nodes with a local-only admin port count if the others see them")
     func upgradeStatus() {
         var report = StatusReport.former("n1")
         report.featureLevel = 1
@@ -318,17 +318,17 @@ extension StatusReport {
         #expect(!isWhole())
     }
 
-    @Test("vencejo status fails while copies differ, although none is missing")
+    @Test("vencejo status fails while replicas differ, although none is missing")
     func differingStatus() {
         var report = StatusReport.former("n1")
         func isWhole() -> Bool { ClusterSurvey.isWhole([.init(node: ClusterConfiguration.Node(), report: report)]) }
         report.health = StatusReport.Health([], missingCopies: 0)
         #expect(isWhole())
-        report.health = StatusReport.Health(["the copies of p1 differ"], missingCopies: 0, hasConflict: true)
+        report.health = StatusReport.Health(["the replicas of p1 differ"], missingCopies: 0, hasConflict: true)
         #expect(!isWhole())
     }
 
-    @Test("vencejo events knows the kinds that nodes write, and refuses others by naming them")
+    @Test("vencejo events accepts every kind that nodes record, and lists them for an unknown kind")
     func kinds() async throws {
         let folder = Checkout.root + "/Sources/Server/Node"
         let files = try FileManager.default.subpathsOfDirectory(atPath: folder).filter { $0.hasSuffix(".swift") }
@@ -348,7 +348,7 @@ extension StatusReport {
         }
     }
 
-    @Test("a directory that cannot be used is told of with the place, the reason and what to do")
+    @Test("an unusable directory is reported with its path, the reason and the remedy")
     func directories() throws {
         let base = FileManager.default.temporaryDirectory.path + "/vencejo-tree-\(UUID().uuidString)"
         defer { try? FileManager.default.removeItem(atPath: base) }
@@ -370,7 +370,7 @@ extension StatusReport {
 }
 
 @Suite struct AdminRelayTests {
-    @Test("a request goes to a member that has a link and a program that knows such requests, and to nobody else")
+    @Test("a request is forwarded only to a connected member whose version supports it")
     func find() {
         var list = MemberList(nodes: (1...4).map { ClusterNode(id: NodeID(UInt64($0)), name: "n\($0)") })
         let levels: [NodeID: UInt16] = [NodeID(1): 2, NodeID(2): 1, NodeID(4): 2]
@@ -382,17 +382,17 @@ extension StatusReport {
             }
         }
         #expect(find("n1") == "1")
-        #expect(find("n2").hasPrefix("502 cannot forward the request"), "an older program")
+        #expect(find("n2").hasPrefix("502 cannot forward the request"), "an older version")
         #expect(find("n3").hasPrefix("502 cannot forward the request"), "nothing is known of it")
         #expect(find("n4") == "502 has no link to n4")
         #expect(find("n5") == "404 knows no node n5, only n1, n2, n3, n4")
         list.featureLevel = 2
-        #expect(find("n3") == "3", "every member's program has what the cluster has agreed on")
+        #expect(find("n3") == "3", "every member supports the agreed feature level")
     }
 }
 
 @Suite struct LiveSettingsTests {
-    @Test("a part that refuses the new settings leaves all others as they were")
+    @Test("a component that rejects the new settings leaves all others unchanged")
     func allOrNothing() throws {
         var start = ClusterConfiguration()
         start.drain.budget = .seconds(1)
@@ -407,14 +407,14 @@ extension StatusReport {
         new.drain.budget = .seconds(2)
         new.limits.maxConnections = 7
         #expect(try live.apply(new) == .init(taken: ["drain.budget"], waiting: ["limits.max_connections"]))
-        #expect(try live.apply(new) == .init(taken: [], waiting: ["limits.max_connections"]), "it waits still")
+        #expect(try live.apply(new) == .init(taken: [], waiting: ["limits.max_connections"]), "it is still pending")
         new.drain.budget = .seconds(3)
         new.drain.spread = 0.95
         #expect(throws: ClusterFailure.self) { try live.apply(new) }
         #expect(budgets.all == ["2000", "2000"])
     }
 
-    @Test("descriptors that clients may need are compared with those that the process has")
+    @Test("the descriptors that clients may need are checked against the process's limit")
     func descriptors() throws {
         var configuration = ClusterConfiguration()
         configuration.nodes = [ClusterConfiguration.Node()]

@@ -8,7 +8,7 @@ import Testing
 
 extension RealProcesses {
     @Suite struct StartTests {
-        /// What another program has of a node's ports, and of which mode the node is.
+        /// Which of a node's ports another process has taken, and the node's mode.
         enum Taken: String, CaseIterable, Codable {
             case mesh, gossip, gateway, sentinel, admin
             case gatewayInRedisMode, adminInRedisMode
@@ -32,7 +32,7 @@ extension RealProcesses {
             arguments: Taken.allCases
         )
         func takenPort(_ taken: Taken) async {
-            // A process of its own has no event loops but the node's.
+            // In a separate process, the only event loops are the node's.
             await #expect(processExitsWith: .success) { [taken = taken as Taken] in
                 try await StartTests.start(whileTaken: taken)
             }
@@ -69,7 +69,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "a node that finds another one's data directory says so, and leaves it to the other",
+            "a node reports another node's data directory and leaves it untouched",
             .timeLimit(.minutes(3))
         )
         func foreignDirectory() async {
@@ -133,7 +133,7 @@ extension RealProcesses {
         }
 
         private static func expectNoLoops() async throws {
-            // A thread is there for a moment after it has said that it ends.
+            // A thread lingers briefly after it has signalled its exit.
             #expect(try await eventually(within: 5) { try loops() == 0 })
         }
 
@@ -141,12 +141,12 @@ extension RealProcesses {
         private static func loops() throws -> Int {
             let threads = "/proc/self/task"
             return try FileManager.default.contentsOfDirectory(atPath: threads).count {
-                // One may end meanwhile.
+                // A thread may exit meanwhile.
                 (try? String(contentsOfFile: "\(threads)/\($0)/comm", encoding: .utf8))?.hasPrefix("shard ") == true
             }
         }
 
-        @Test("what runs of a node ends in one order, in whatever order it has started")
+        @Test("a node's components stop in a fixed order, whatever order they started in")
         func order() async {
             let ended = Shared<[RunningParts.Part]>([])
             var parts = RunningParts()
@@ -155,7 +155,7 @@ extension RealProcesses {
             await parts.stop()
             #expect(ended.value == [.gossip, .doors, .admin, .fence, .redis, .mesh, .log, .loops])
             await parts.stop()
-            #expect(ended.value.count == all.count, "each ends once")
+            #expect(ended.value.count == all.count, "each stops once")
         }
     }
 }

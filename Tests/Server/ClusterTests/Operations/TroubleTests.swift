@@ -13,7 +13,7 @@ import VencejoClient
 @testable import vencejo
 
 extension RealProcesses {
-    /// What a node does and tells its operator when something around it is wrong.
+    /// How a node handles and reports problems in its environment.
     @Suite(.timeLimit(.minutes(3))) struct TroubleTests {
         private func oneNode(_ sections: String = "") -> ProcessCluster.Options {
             var options = redisClients(sections: sections)
@@ -27,7 +27,7 @@ extension RealProcesses {
             }
         }
 
-        /// Makes `ending.crt` and `ending.key`: an old certificate that ends tomorrow, before its authority.
+        /// Creates `ending.crt` and `ending.key`: an old certificate that expires tomorrow, before its CA.
         private func issueEnding(_ certificates: Certificates) throws {
             let settings = """
                 [ca]
@@ -51,7 +51,7 @@ extension RealProcesses {
             try certificates.openssl(command.components(separatedBy: " "))
         }
 
-        @Test("Redis clients that are turned away are counted, and the log has one line for each reason")
+        @Test("rejected Redis clients are counted, and the log has one line for each reason")
         func redisClientsTurnedAway() async throws {
             try await ProcessCluster.run(oneNode("[resp]\nmax_clients = 1")) { cluster in
                 try await cluster.startAndAwaitReady()
@@ -66,7 +66,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("status does not wait for an admin port that never answers, if another node passes the request on")
+        @Test("status does not wait for an admin port that never answers, if another node forwards the request")
         func filteredAdminPort() async throws {
             var options = ProcessCluster.Options()
             (options.nodes, options.partitions) = (2, 1)
@@ -85,7 +85,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a node that is to join at a mesh port says which address is silent, and which port it needs")
+        @Test("joining through a mesh port reports the silent address and the port to use instead")
         func joinAtMeshPort() async throws {
             var options = ProcessCluster.Options()
             (options.nodes, options.founders, options.partitions) = (2, 1, 1)
@@ -97,7 +97,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("keys for tokens are read from an address whose answer begins with a byte order mark")
+        @Test("signing keys are loaded from a URL whose response starts with a byte order mark")
         func byteOrderMark() async throws {
             let issuer = try OpenPort()
             issuer.answerOnce("\u{FEFF}" + #"{"keys":[{"kty":"oct","kid":"one","k":"YSBzZWNyZXQgZm9yIHRlc3Rz"}]}"#)
@@ -110,7 +110,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "config check and status warn of a certificate for other nodes that ends soon",
+            "config check and status warn of a mesh certificate that expires soon",
             .enabled(if: Certificates.canBeMade, "needs openssl")
         )
         func endingCertificate() async throws {
@@ -132,7 +132,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "in Redis mode, a node warns of a Redis that evicts rooms, and of a certificate that ends soon",
+            "in Redis mode, a node warns of a Redis that evicts rooms, and of a certificate that expires soon",
             .enabled(if: RedisProcess.isInstalled && Certificates.canBeMade, "needs redis-server and openssl")
         )
         func warningsInRedisMode() async throws {
@@ -155,7 +155,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "while Redis hangs, health and status answer long before a client would give up, and the node stays ready",
+            "while Redis hangs, health and status answer long before a client would time out, and the node stays ready",
             .enabled(if: RedisProcess.isInstalled, "needs redis-server")
         )
         func hangingRedis() async throws {
@@ -176,7 +176,10 @@ extension RealProcesses {
 
         @Test(
             "under ulimit -v, a node refuses writes before its memory is full, and starts again with all its keys",
-            .disabled(if: ProcessInfo.processInfo.environment["VENCEJO_SANITIZED"] != nil, "it needs all addresses")
+            .disabled(
+                if: ProcessInfo.processInfo.environment["VENCEJO_SANITIZED"] != nil,
+                "it needs the whole address space"
+            )
         )
         func addressLimit() async throws {
             var options = oneNode()
@@ -212,7 +215,7 @@ extension RealProcesses {
     }
 }
 
-/// A port on loopback that takes connections, and says nothing by itself.
+/// A loopback port that accepts connections and stays silent.
 private final class OpenPort: Sendable {
     let port: Int
     private let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
@@ -233,7 +236,7 @@ private final class OpenPort: Sendable {
 
     deinit { close(descriptor) }
 
-    /// Answers the first request by HTTP.
+    /// Answers the first HTTP request.
     func answerOnce(_ body: String) {
         Thread.detachNewThread { [self] in
             let client = accept(descriptor, nil, nil)

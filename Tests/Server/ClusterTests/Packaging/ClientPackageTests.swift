@@ -5,7 +5,7 @@ import Testing
 @testable import vencejo
 
 extension RealProcesses {
-    /// `VencejoClient` as the dependency of somebody else's package.
+    /// `VencejoClient` as a dependency of another package.
     @Suite struct ClientPackageTests {
         private static let manifest = """
             // swift-tools-version: 6.1

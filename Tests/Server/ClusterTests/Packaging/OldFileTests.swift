@@ -9,7 +9,7 @@ extension RealProcesses {
     /// One node that still has an outdated configuration file, as in every rolling restart.
     @Suite struct OldFileTests {
         @Test(
-            "a node whose file has another delivery class follows the others, and vencejo status names it",
+            "a node whose file has a different delivery class follows the others, and vencejo status names it",
             .timeLimit(.minutes(2))
         )
         func otherClass() async throws {
@@ -27,7 +27,7 @@ extension RealProcesses {
                 for index in 0...2 {
                     let client = try await cluster.client(index, alone: true)
                     let position = try await client.publish("lobby", Array("\(index)".utf8)).position
-                    #expect(position?.offset == UInt64(index + 1), "the message is stored, whatever node takes it")
+                    #expect(position?.offset == UInt64(index + 1), "the message is stored, whichever node receives it")
                     await client.close()
                 }
                 let isNamed = try await eventually(within: 10) {

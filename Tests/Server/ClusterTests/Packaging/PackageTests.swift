@@ -6,12 +6,12 @@ import Testing
 @testable import vencejo
 
 extension RealProcesses {
-    /// What `.ci/package` makes, used without the checkout.
+    /// The output of `.ci/package`, used without the checkout.
     @Suite struct PackageTests {
         private static let hasTools = ["strip", "readelf", "tar"].allSatisfy { installed($0) != nil }
 
         @Test(
-            "a tarball and a Debian package have a program that runs a cluster, and what it takes to install it",
+            "the tarball and the Debian package contain a working binary and the files to install it",
             .thorough,
             .enabled(if: hasTools, "needs strip, readelf and tar"),
             .timeLimit(.minutes(3))

@@ -10,7 +10,7 @@ import VencejoClient
 @testable import vencejo
 
 extension RealProcesses {
-    /// What former releases stored, and their programs beside this one.
+    /// Compatibility with the data and the binaries of earlier releases.
     @Suite struct ReleaseTests {
         /// A release whose data is in `Releases`, and the epochs that its rooms got.
         struct Release: Sendable, CustomTestStringConvertible {
@@ -18,7 +18,7 @@ extension RealProcesses {
             var orders: UInt64
             var lobby: UInt64
             var spaced: UInt64
-            /// The data has the user `ann` of Redis clients.
+            /// The data contains the Redis user `ann`.
             var hasUser = false
             /// The data has the keyed room `board:a`, in which `ann` and `bob` were set and `bob` was removed.
             var hasTable = false
@@ -50,7 +50,7 @@ extension RealProcesses {
             ),
         ]
 
-        /// As the cluster that wrote the data had it. Nothing expires, or the data would be gone one day.
+        /// The configuration of the cluster that wrote the data. Nothing expires, or the fixture would age out.
         private static var options: ProcessCluster.Options {
             var options = ProcessCluster.Options()
             options.partitions = 2
@@ -66,9 +66,9 @@ extension RealProcesses {
             return options
         }
 
-        /// Lays the data directories of a release's three nodes where the cluster's will be. They were written by 200
-        /// publishes to `kept:orders`, 150 to `lobby`, 3 to `späti räume` and a dozen key commands; two nodes were
-        /// stopped and the third was killed.
+        /// Unpacks a release's three data directories for the cluster to use. They were written by 200 publishes to
+        /// `kept:orders`, 150 to `lobby`, 3 to `späti räume` and a dozen Redis commands; two nodes were stopped and the
+        /// third was killed.
         private static func unpack(_ release: String, for cluster: ProcessCluster) throws {
             let data = cluster.directory + "/data"
             try FileManager.default.createDirectory(atPath: data, withIntermediateDirectories: true)
@@ -123,14 +123,14 @@ extension RealProcesses {
         }
 
         @Test(
-            "data of a former release opens whole: messages, positions, named cursors, tables, keys and users",
+            "data from an earlier release is intact: messages, positions, named cursors, tables, keys and users",
             .timeLimit(.minutes(3)),
             arguments: releases
         )
         func data(of release: Release) async throws {
             try await ProcessCluster.run(Self.options) { cluster in
                 try Self.unpack(release.version, for: cluster)
-                // Since 0.3.0, a directory shows that it is a copy.
+                // Since 0.3.0, a cloned directory can be detected.
                 for index in 0...2 { #expect(try await cluster.adopt(index, "--after-crash").exit == .code(0)) }
                 try await cluster.startAndAwaitReady()
                 let client = try await cluster.client(0)
@@ -159,11 +159,11 @@ extension RealProcesses {
             }
         }
 
-        /// The programs of former releases, which are not in this repository, separated by colons.
+        /// Colon-separated paths to the binaries of earlier releases, which are not in this repository.
         private static let previous = (ProcessInfo.processInfo.environment["VENCEJO_PREVIOUS"] ?? "")
             .split(separator: ":").map(String.init)
 
-        /// Replaces the program of all nodes, one by one.
+        /// Replaces the binary on all nodes, one by one.
         private static func roll(
             _ cluster: ProcessCluster,
             to program: String?,
@@ -185,8 +185,8 @@ extension RealProcesses {
         }
 
         @Test(
-            "a rolling upgrade from a former release, back, and for good loses, repeats and reorders nothing",
-            .enabled(if: !previous.isEmpty, "VENCEJO_PREVIOUS names no program"),
+            "a rolling upgrade, a rollback and a final upgrade lose, duplicate and reorder nothing",
+            .enabled(if: !previous.isEmpty, "VENCEJO_PREVIOUS names no binary"),
             .timeLimit(.minutes(10)),
             arguments: previous
         )
@@ -198,7 +198,7 @@ extension RealProcesses {
                 try await cluster.awaitReady()
                 let load = try await Load.start(cluster, ["upgrade:a", "upgrade:b", "kept:c"])
                 var count: Int64 = 0
-                // A new cluster reaches the level of its release within moments. The first release has none.
+                // A new cluster reaches the feature level of its release within moments. The first release has none.
                 try await Task.sleep(for: .seconds(2))
                 let level = try await cluster.status(0).featureLevel ?? 1
                 let held = ["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL": "\(level)"]

@@ -6,7 +6,7 @@ extension RealProcesses {
     @Suite struct PresenceTests {
         @Test(
             "centrifuge-python and cent see who is in a room at nodes that do not own it, also when its owner dies",
-            .enabled(if: Python.has("centrifuge, cent, jwt"), "needs a Python with centrifuge-python, cent and PyJWT"),
+            .enabled(if: Python.has("centrifuge, cent, jwt"), "needs Python with centrifuge-python, cent and PyJWT"),
             .timeLimit(.minutes(3))
         )
         func otherClients() async throws {

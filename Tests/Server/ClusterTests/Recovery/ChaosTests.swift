@@ -10,7 +10,7 @@ import VencejoClient
 
 extension RealProcesses {
     @Suite struct ChaosTests {
-        /// How long owners are killed: `VENCEJO_CHAOS_SECONDS`.
+        /// How long to keep killing owners: `VENCEJO_CHAOS_SECONDS`.
         static let seconds =
             Double(ProcessInfo.processInfo.environment["VENCEJO_CHAOS_SECONDS"] ?? "") ?? Effort.of(15, thorough: 60)
 
@@ -38,7 +38,7 @@ extension RealProcesses {
                 let messages = Shared<UInt64>(0)
 
                 for index in cluster.nodes.indices {
-                    // No window: a repeat on the wire must reach the checker.
+                    // No deduplication window: a duplicate on the wire must reach the checker.
                     let reader = try await cluster.client(index) {
                         $0.duplicateWindow = DuplicateWindow(capacity: 1, lifetime: .zero)
                     }
@@ -146,7 +146,7 @@ extension RealProcesses {
                     successor = await cluster.owner(of: room, asking: others)
                     return successor != nil && successor != victim
                 }
-                guard isOwned, let successor else { throw ClusterFailure("\(room) stays without an owner") }
+                guard isOwned, let successor else { throw ClusterFailure("\(room) still has no owner") }
                 let silence = (Recorder.now() - began).seconds
                 try await Task.sleep(for: .milliseconds(Int.random(in: 0...2000)))
                 try cluster.start(victim)

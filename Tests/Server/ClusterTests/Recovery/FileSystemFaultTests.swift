@@ -6,9 +6,9 @@ import VencejoClient
 @testable import vencejo
 
 extension RealProcesses {
-    /// A node names what is wrong with its file system, and outlives what is harmless.
+    /// A node reports file system faults, and survives the harmless ones.
     @Suite struct FileSystemFaultTests {
-        /// A library for the node. Each fault lasts while a file of its name is in `FOLDER`.
+        /// A library preloaded into the node. Each fault lasts while a file of its name is in `FOLDER`.
         private static let source = """
             #define _GNU_SOURCE
             #include <errno.h>
@@ -51,7 +51,10 @@ extension RealProcesses {
             if isOn { try Data().write(to: file) } else { try FileManager.default.removeItem(at: file) }
         }
 
-        @Test("a touch and a passing error do no harm; a lasting one is cured by a restart", .timeLimit(.minutes(2)))
+        @Test(
+            "a touch and a transient error are harmless, and a restart clears a persistent one",
+            .timeLimit(.minutes(2))
+        )
         func errors() async throws {
             try await Self.run { cluster in
                 let first = try await cluster.publishOnce()
@@ -60,7 +63,7 @@ extension RealProcesses {
                 #expect(try await eventually(within: 20) { cluster.log(0).contains { $0.contains("trying again") } })
                 _ = try await Executable.run("/usr/bin/env", touch)
                 try Self.set("stale", false, cluster)
-                // The node looks once a second.
+                // The node checks once a second.
                 try await Task.sleep(for: .milliseconds(1200))
                 #expect(try await cluster.publishOnce().offset == 2)
 
@@ -74,7 +77,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("files that are copied back without their times are not taken for a touch", .timeLimit(.minutes(1)))
+        @Test("files copied back without their timestamps are not mistaken for a touch", .timeLimit(.minutes(1)))
         func copiedWithoutTimes() async throws {
             try await Self.run { cluster in
                 try await cluster.takeImage(0)
@@ -86,7 +89,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("vencejo status calls a slow disk slow, and warns of missing birth times", .timeLimit(.minutes(2)))
+        @Test("vencejo status reports a slow disk, and warns of missing birth times", .timeLimit(.minutes(2)))
         func status() async throws {
             try await Self.run(with: "birthless") { cluster in
                 try Self.set("slow", true, cluster)

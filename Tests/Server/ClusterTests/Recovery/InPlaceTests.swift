@@ -6,7 +6,7 @@ import VencejoClient
 @testable import vencejo
 
 extension RealProcesses {
-    /// Disks that are restored where they are, so that the directory stays the one that it was.
+    /// Disks that are restored in place, so that the directory keeps its identity.
     @Suite struct InPlaceTests {
         private static let room = "place"
 
@@ -21,7 +21,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "a cluster whose files are all overwritten with older ones begins new epochs, and says so",
+            "a cluster whose files are all overwritten with older ones starts new epochs, and says so",
             .timeLimit(.minutes(2))
         )
         func files() async throws {
@@ -48,7 +48,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "disks restored block by block are known by the marks that others keep; a power failure is no such case",
+            "peers detect a block-level restore from the progress they saved, but do not flag a power failure",
             .timeLimit(.minutes(2))
         )
         func blocks() async throws {
@@ -60,7 +60,7 @@ extension RealProcesses {
                 try await cluster.awaitMarks()
                 for index in 0...2 { await cluster.kill(index) }
                 for index in 1...2 { try await cluster.restore(index, .blocks) }
-                // n2 asks the others first, because its machine was started. n3 is told when it has begun.
+                // n2 queries the others first, because its machine rebooted. n3 is notified after it has started.
                 try cluster.reboot(1)
                 try cluster.start(2)
                 #expect(try await eventually(within: 20) { (try? await cluster.status(2)) != nil })
@@ -86,7 +86,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "an operator says that a disk was restored with a file; a change of owner says nothing",
+            "an operator can declare a restore with a file, and chown does not count as one",
             .timeLimit(.minutes(1))
         )
         func said() async throws {

@@ -8,7 +8,7 @@ import VencejoClient
 @testable import vencejo
 
 extension RealProcesses {
-    /// Data directories that go to another disk, into a staging system, or out of use.
+    /// Data directories that move to another disk, into a staging system, or out of use.
     @Suite struct MoveTests {
         private static func options(nodes: Int = 3) -> ProcessCluster.Options {
             var options = ProcessCluster.Options()
@@ -31,7 +31,7 @@ extension RealProcesses {
                 for index in 0...2 { await cluster.stop(index) }
                 for index in 0...2 { try await Self.move(cluster, index) }
                 for index in [0, 2] { #expect(try await cluster.adopt(index).exit == .code(0)) }
-                // n3 is away, and nobody has declared the move of n2.
+                // n3 is down, and nobody has declared the move of n2.
                 for index in 0...1 { try cluster.start(index) }
                 let isForwarded = try await eventually(within: 30) {
                     (try? await cluster.admin(0).get("/nodes/n2/status").text.contains("n2 is waiting for n3")) == true
@@ -53,7 +53,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "an outdated copy does not pass for a move, whatever the operator says",
+            "an outdated clone is not accepted as a move, even if the operator declares one",
             .thorough,
             .timeLimit(.minutes(3))
         )
@@ -71,10 +71,10 @@ extension RealProcesses {
                 #expect(unclean.exit == .code(1) && unclean.lines.joined().contains("while its node was running"))
                 #expect(try await cluster.adopt(1, "--after-crash").exit == .code(0))
                 try cluster.start(1)
-                let isTold = try await eventually(within: 30) {
+                let isReported = try await eventually(within: 30) {
                     await cluster.admin(1).unreadiness()?.contains("went back in time") == true
                 }
-                #expect(isTold)
+                #expect(isReported)
                 #expect(try await cluster.adopt(1, "--after-crash").lines.joined().contains("known to be outdated"))
                 try cluster.start(2)
                 try await cluster.awaitReady()
@@ -82,7 +82,10 @@ extension RealProcesses {
             }
         }
 
-        @Test("a copy that has taken part is the original, and no declaration is copied", .timeLimit(.minutes(2)))
+        @Test(
+            "a clone that has participated becomes the original, and declarations do not carry over to clones",
+            .timeLimit(.minutes(2))
+        )
         func adoptedOnce() async throws {
             try await ProcessCluster.run(Self.options(nodes: 1)) { cluster in
                 try await cluster.startAtNewestLevel()
@@ -102,7 +105,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a staging copy never contacts the original, not even for a node that it lacks", .timeLimit(.minutes(3)))
+        @Test("a staging clone never contacts the original, not even for a node that it lacks", .timeLimit(.minutes(3)))
         func staging() async throws {
             try await ProcessCluster.run(Self.options()) { production in
                 try await production.startAtNewestLevel()
@@ -117,7 +120,7 @@ extension RealProcesses {
                 }
                 try await production.startAndAwaitReady()
                 let before = (0...2).map { production.log($0).count }
-                // The second start finds no copy any more.
+                // The second start no longer detects a clone.
                 try await ProcessCluster.run(options) { staging in
                     for index in 0...1 { #expect(try await staging.adopt(index, "--after-crash").exit == .code(0)) }
                     for offset: UInt64 in 2...3 {

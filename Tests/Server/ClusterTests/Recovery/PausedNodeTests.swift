@@ -10,7 +10,7 @@ import VencejoClient
 
 extension RealProcesses {
     @Suite struct PausedNodeTests {
-        @Test("an owner that was stopped for 5 s is fenced, and nothing is lost", .timeLimit(.minutes(5)))
+        @Test("an owner that was paused for 5 s is fenced, and nothing is lost", .timeLimit(.minutes(5)))
         func pausedOwner() async throws {
             try await ProcessCluster.run { cluster in
                 try await cluster.startAndAwaitReady()
@@ -55,12 +55,12 @@ extension RealProcesses {
                 cluster.pause(owner)
                 let acknowledged = recorder.acknowledged(in: room)
                 try await Task.sleep(for: .seconds(5))
-                #expect(recorder.acknowledged(in: room) > acknowledged, "the majority goes on")
+                #expect(recorder.acknowledged(in: room) > acknowledged, "the majority continues")
                 let successor = await cluster.owner(of: room, asking: cluster.nodes.indices.filter { $0 != owner })
                 #expect(successor != nil && successor != owner)
                 cluster.resume(owner)
                 try await cluster.awaitReady()
-                // The old owner has learnt the new term: whatever it still held was refused by it.
+                // The old owner has learnt the new term, which fenced off its pending writes.
                 let isFenced = try await eventually(within: 30) {
                     let row = try await cluster.status(owner).partitions.first { $0.id == partition }
                     return (row?.term ?? 0) > (before?.term ?? 0)

@@ -8,11 +8,11 @@ import VencejoClient
 @testable import vencejo
 
 extension RealProcesses {
-    /// The disks of a majority are gone for good.
+    /// A majority of the disks is permanently lost.
     @Suite struct RecoveryTests {
         private static let rooms = ["recover:a", "recover:b", "kept:c"]
 
-        /// `vencejo recover` for a node that does not run.
+        /// `vencejo recover` for a stopped node.
         private static func recover(_ cluster: ProcessCluster, _ index: Int, _ arguments: String...) async throws
             -> (exit: ChildProcess.Exit, text: String)
         {
@@ -24,7 +24,7 @@ extension RealProcesses {
         /// Offsets and payloads that were acknowledged, by room.
         private typealias Acknowledged = [String: [UInt64: String]]
 
-        /// Publishes `count` messages to each room by way of a node.
+        /// Publishes `count` messages to each room through a node.
         private static func publish(
             _ cluster: ProcessCluster,
             by index: Int,
@@ -44,7 +44,7 @@ extension RealProcesses {
 
         @Test(
             """
-            two of three disks are lost under load: the third goes on with all that it has, whoever \
+            two of three disks are lost under load: the third continues with its data, a client that \
             resumes is told of the gap, an old disk is refused, wiped nodes join again
             """,
             .timeLimit(.minutes(5))
@@ -62,7 +62,7 @@ extension RealProcesses {
                     return zip(one, two).allSatisfy { $0.commit >= $1.commit }
                 }
                 #expect(hasAll)
-                // Under load n1 dies first, then the others: these have what it lacks.
+                // Under load, n1 dies before the others, so they have entries that it lacks.
                 let load = try await Load.start(cluster, ["recover:load"])
                 let goal = load.acknowledged + 50
                 #expect(try await eventually(within: 60) { load.acknowledged >= goal })
@@ -99,7 +99,7 @@ extension RealProcesses {
                 for room in Self.rooms {
                     let page = try await reader.history(room)
                     let position = try #require(positions[room])
-                    #expect(page.top.epoch != position.epoch, "a new epoch tells of the gap")
+                    #expect(page.top.epoch != position.epoch, "a new epoch signals the gap")
                     #expect(page.top.offset < position.offset, "the others had more")
                     #expect(page.top.offset >= UInt64(before[room]?.count ?? 0), "its disk has it")
                     for message in page.messages {
@@ -120,11 +120,11 @@ extension RealProcesses {
                 let said = events.lines.first { $0.contains("  recovery  ") } ?? ""
                 #expect(said.contains("n2, n3 removed by force") && said.contains("p0-p8"), "\(said)")
 
-                // A disk of the past.
+                // A disk from before the recovery.
                 try FileManager.default.moveItem(atPath: old, toPath: cluster.nodes[1].data)
                 try cluster.start(1)
-                let hasEnded = try await eventually(within: 60) { cluster.child(1)?.exit != nil }
-                #expect(hasEnded && cluster.child(1)?.exit == .code(NodeError.leftStatus))
+                let hasExited = try await eventually(within: 60) { cluster.child(1)?.exit != nil }
+                #expect(hasExited && cluster.child(1)?.exit == .code(NodeError.leftStatus))
                 #expect(cluster.log(1).contains { $0.contains("was given up when its cluster was recovered") })
                 await cluster.kill(1)
                 #expect(try await cluster.status(0).nodes.map(\.name) == ["n1"])
@@ -137,7 +137,7 @@ extension RealProcesses {
                     return report.ready && report.nodes.count == 3
                         && report.partitions.allSatisfy { $0.replicas.count == 3 && $0.owner != nil }
                 }
-                #expect(isWhole, "the cluster has three copies of everything again")
+                #expect(isWhole, "the cluster has three replicas of everything again")
                 try await cluster.awaitReady()
                 await reader.close()
                 let isFilled = try await eventually(within: 90) {

@@ -89,10 +89,10 @@ extension RealProcesses {
                     return lines.contains { $0.contains("data directory was replaced") }
                 }
                 #expect(isExplained)
-                let isSaid = try await eventually(within: 30) { cluster.log(0).contains { $0.contains("refused") } }
-                #expect(isSaid, "n1 itself says why it waits")
+                let isLogged = try await eventually(within: 30) { cluster.log(0).contains { $0.contains("refused") } }
+                #expect(isLogged, "n1 itself says why it waits")
                 #expect(await cluster.admin(0).unreadiness() != nil)
-                // The others are a majority and go on.
+                // The others have a quorum and continue.
                 try await cluster.awaitReady([1, 2])
                 let client = try await cluster.client(1, alone: true)
                 #expect(try await client.history("wipe:a").top.offset == 20)
@@ -101,7 +101,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a node with another secret does not get in", .timeLimit(.minutes(5)))
+        @Test("a node with a different secret is rejected", .timeLimit(.minutes(5)))
         func foreignSecret() async throws {
             try await ProcessCluster.run { cluster in
                 try await cluster.startAndAwaitReady()
@@ -130,12 +130,12 @@ extension RealProcesses {
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
                 for index in cluster.nodes.indices {
-                    let isSaid = try await eventually(within: 30) {
+                    let isLogged = try await eventually(within: 30) {
                         let lines = cluster.log(index)
                         return lines.contains { $0.contains("at least 3") }
                             && lines.contains { $0.contains("zone") && $0.contains("only") }
                     }
-                    #expect(isSaid)
+                    #expect(isLogged)
                     #expect(try await cluster.status(index).warnings.contains { $0.contains("at least 3") })
                 }
                 let client = try await cluster.client(0)

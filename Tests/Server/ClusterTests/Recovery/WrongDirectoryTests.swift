@@ -6,7 +6,7 @@ import VencejoClient
 @testable import vencejo
 
 extension RealProcesses {
-    /// Directories and files that do not fit the way in which a node is started.
+    /// Directories and files that do not match how a node is started.
     @Suite struct WrongDirectoryTests {
         private static func options(nodes: Int, founders: Int? = nil) -> ProcessCluster.Options {
             var options = ProcessCluster.Options()
@@ -19,7 +19,7 @@ extension RealProcesses {
         private static let alone = ["VENCEJO_CLUSTER_MODE": "standalone"]
 
         @Test(
-            "nodes used alone cannot join or take another id, and vencejo status says if they stay two clusters",
+            "nodes that ran alone cannot join or change their id, and vencejo status reports a split brain",
             .timeLimit(.minutes(2))
         )
         func usedAlone() async throws {

@@ -5,7 +5,7 @@ import Testing
 @testable import Node
 
 @Suite struct NamedOwnersTests {
-    @Test("Redis clients are told a dead owner until it has a successor, or until no failover can be under way")
+    @Test("a dead owner is advertised to Redis clients until it has a successor or a failover is ruled out")
     func failover() {
         var owners = NamedOwners(count: 1)
         func named(_ owner: UInt64?, at milliseconds: UInt64) -> UInt64? {

@@ -49,7 +49,7 @@ extension RealProcesses {
                     #expect(try await eventually(within: 30) { socket.messageCount >= 1000 })
                     #expect(numbers(socket, channel) == Array(0..<1000))
                 }
-                // One goes, and comes back after more was said.
+                // One subscriber disconnects, and returns after more messages were published.
                 subscribers[0].close()
                 let isGone = try await eventually(within: 20) {
                     try await publisher.call("PUBSUB", "NUMSUB", channel).elements?.last?.number == 11
@@ -74,7 +74,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "patterns: one copy for each that matches and for the channel, in the channel's order",
+            "one delivery per matching pattern and one for the channel, in the channel's order",
             .timeLimit(.minutes(3))
         )
         func patterns() async throws {
@@ -84,7 +84,7 @@ extension RealProcesses {
                 let patterns = ["best:news.*", "best:*.a", "best:n?ws.[ab]", "best:weather.*"]
                 try await subscriber.call("SUBSCRIBE", "best:news.a")
                 _ = try await subscriber.pipeline(patterns.map { ["PSUBSCRIBE", $0] })
-                // How many copies each channel's messages come in.
+                // How many times each channel's messages are delivered.
                 let copies = ["best:news.a": 4, "best:news.b": 2, "best:news.c": 1, "best:sport.c": 0]
                 // Two publishers at two nodes, each with channels of its own.
                 let one = try await RedisSocket.connect(cluster.nodes[1].resp)
@@ -161,7 +161,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "a subscriber that does not read is cut off and counted; others lose nothing",
+            "a subscriber that does not read is disconnected and counted; others lose nothing",
             .timeLimit(.minutes(3))
         )
         func slow() async throws {
@@ -178,7 +178,7 @@ extension RealProcesses {
                 }
                 #expect(isThere)
                 let padding = String(repeating: "x", count: 32 << 10)
-                // Above its bound and what the kernel takes for it; the last ones are for the other subscriber alone.
+                // More than its limit plus the kernel's buffers. The last messages reach only the other subscriber.
                 var sent = 0
                 var receivers: [Int64] = []
                 while receivers.count(where: { $0 == 1 }) < 2, sent < 1600 {
@@ -198,7 +198,7 @@ extension RealProcesses {
                 #expect(cuts[#"{node="n1",reason="slow_reader"}"#] == 0)
                 let info = try await healthy.call("INFO", "stats").text ?? ""
                 #expect(info.contains("client_output_buffer_limit_disconnections:1\r\n"), "\(info)")
-                // It learns of it by the end of its connection, behind less than was sent.
+                // It sees its connection close after only part of the messages.
                 slow.read()
                 #expect(try await eventually(within: 30) { slow.isEnded })
                 #expect(slow.messageCount < sent)
@@ -225,7 +225,7 @@ extension RealProcesses {
             return sum
         }
 
-        /// A subscriber of a shard channel: the node that is asked says where to go.
+        /// Subscribes to a shard channel, following the node's redirect.
         private func shardSubscriber(_ cluster: ProcessCluster, _ channel: String) async throws -> (RedisSocket, Int) {
             let asked = cluster.nodes[0].respCluster
             let asking = try await RedisSocket.connect(asked)
@@ -260,8 +260,8 @@ extension RealProcesses {
             try await ProcessCluster.run(redisClients(keyPartitions: 4)) { cluster in
                 try await cluster.startAndAwaitReady()
                 let channels = (0..<8).map { "best:orders:\($0)" }
-                // Three subscribers of each channel. Those of plain channels may be anywhere, and somebody who hears
-                // everything is elsewhere: no pattern matches a shard channel.
+                // Three subscribers per channel. Those of plain channels may be on any node. A catch-all pattern
+                // subscriber is on another node, and must not match any shard channel.
                 let listener = try await RedisSocket.connect(cluster.nodes[2].resp)
                 try await listener.call("PSUBSCRIBE", "nothing:*")
                 var before = try await bytesBetweenNodes(cluster)
@@ -297,7 +297,7 @@ extension RealProcesses {
                 let messages = channels.count * Self.orders
                 print("bytes between nodes for \(messages) messages: PUBLISH \(plain), SPUBLISH \(shard)")
                 #expect(shard < plain, "PUBLISH \(plain), SPUBLISH \(shard)")
-                #expect(listener.messageCount == 0, "no pattern hears a shard channel")
+                #expect(listener.messageCount == 0, "no pattern matches a shard channel")
 
                 // Two of four partitions at most, that is, the share of any node rounded up.
                 let isBalanced = try await eventually(within: 60) {
@@ -309,7 +309,7 @@ extension RealProcesses {
             }
         }
 
-        /// Numbers that a browser's client hears in a room, and the longest pause between two.
+        /// Numbers that a browser client receives in a room, and the longest pause between two.
         private struct Heard {
             var numbers: [Int] = []
             var last: ContinuousClock.Instant?
@@ -363,7 +363,7 @@ extension RealProcesses {
         func cut() async throws {
             try await ProcessCluster.run(redisClients()) { cluster in
                 try await cluster.startAndAwaitReady()
-                // The first node carries the subscriber that is cut off with it, and nothing but its process dies.
+                // The first node hosts the subscriber that gets disconnected. Only that node's process dies.
                 let lonely = try await cluster.client(0, alone: true)
                 let other = try await cluster.client(1, alone: true)
                 let rooms = ["best:cut", "kept:cut"]
@@ -379,8 +379,8 @@ extension RealProcesses {
                 let clock = ContinuousClock()
                 let began = clock.now
                 await cluster.kill(0)
-                // What a best-effort room loses with its owner is not the matter here: it is heard again before more
-                // is said.
+                // Loss during a best-effort room's failover is not under test, so wait for delivery to resume before
+                // publishing more.
                 let isSettled = try await eventually(within: 60) {
                     _ = try? await publisher.publish(rooms[0], Array("0".utf8))
                     return others[0].value.numbers.contains(0)
@@ -415,7 +415,7 @@ extension RealProcesses {
             }
         }
 
-        /// redis-py's channel and pattern, the one that stayed, the browser: nobody more, nobody less.
+        /// Exactly these: redis-py's channel and pattern, the subscriber that stayed, and the browser.
         private func isWhole(_ socket: RedisSocket, _ channel: String) async throws -> Bool {
             let count = try await socket.call("PUBSUB", "NUMSUB", channel).elements?.last?.number
             let patterns = try await socket.call("PUBSUB", "NUMPAT").number
@@ -423,8 +423,8 @@ extension RealProcesses {
         }
 
         @Test(
-            "a node restarts: subscriptions are active again without hands, and the cluster counts them right",
-            .enabled(if: Python.hasRedis, "needs a Python with redis; see VENCEJO_PYTHON"),
+            "after a node restarts, subscriptions resume automatically and the cluster counts them correctly",
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(4)),
             arguments: [SIGKILL, SIGTERM]
         )
@@ -454,8 +454,9 @@ extension RealProcesses {
                         try await cluster.awaitReady()
                         let isBack = try await eventually(within: 60) { try await isWhole(publisher, channel) }
                         #expect(isBack, "\(lines.all)")
-                        print("restart by signal \(signal): subscriptions whole again after \(clock.now - began)")
-                        // Ownership may still move back to the node that has returned: the next one is heard by all.
+                        print("restart by signal \(signal): subscriptions restored after \(clock.now - began)")
+                        // Ownership may still move back to the node that has returned: the next message reaches
+                        // everyone.
                         var isHeard = false
                         for attempt in 1...20 where !isHeard {
                             let mark = "\(round).\(attempt)"

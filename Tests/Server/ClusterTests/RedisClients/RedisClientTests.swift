@@ -14,7 +14,7 @@ extension RealProcesses {
     @Suite struct RedisClientTests {
         @Test(
             "redis-py at three nodes",
-            .enabled(if: Python.hasRedis, "needs a Python with redis; see VENCEJO_PYTHON"),
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3)),
             arguments: [2, 3]
         )
@@ -30,7 +30,7 @@ extension RealProcesses {
 
         @Test(
             "redis-py's asyncio client at three nodes: tasks, streams, groups, Pub/Sub",
-            .enabled(if: Python.hasRedis, "needs a Python with redis; see VENCEJO_PYTHON"),
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3)),
             arguments: [2, 3]
         )
@@ -44,8 +44,8 @@ extension RealProcesses {
         }
 
         @Test(
-            "redis-py's client-side cache at three nodes never keeps an old value",
-            .enabled(if: Python.hasRedis, "needs a Python with redis; see VENCEJO_PYTHON"),
+            "redis-py's client-side cache at three nodes never keeps a stale value",
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3))
         )
         func caching() async throws {
@@ -83,7 +83,7 @@ extension RealProcesses {
                         try await cluster.status(1).partitions.allSatisfy { $0.owner == $0.replicas.first }
                     }
                     #expect(isBalanced)
-                    // It asks once who has which slots, of every node.
+                    // It queries each node's slots only once.
                     for node in cluster.nodes {
                         let clusterClient = try await RedisSocket.connect(node.respCluster)
                         #expect(
@@ -103,7 +103,7 @@ extension RealProcesses {
                 let rows = result.lines.filter { $0.hasPrefix("\"") && !$0.hasPrefix("\"test\"") }
                 #expect(rows.count >= tests.count, "\(result.lines)")
                 #expect(!result.lines.contains { $0.lowercased().contains("error") }, "\(result.lines)")
-                // What was answered was done: each test ran its requests to the end, as a counter tells.
+                // A counter confirms that every acknowledged request was executed.
                 var commands = 0
                 for node in cluster.nodes {
                     let socket = try await RedisSocket.connect(node.resp)
@@ -248,8 +248,8 @@ extension RealProcesses {
         }
 
         @Test(
-            "redis-py at three nodes whose keys are answered by their owner alone",
-            .enabled(if: Python.hasRedis, "needs a Python with redis; see VENCEJO_PYTHON"),
+            "redis-py at three nodes, with key commands answered by the owner alone",
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3))
         )
         func ownerAck() async throws {
@@ -267,9 +267,9 @@ extension RealProcesses {
         }
 
         @Test(
-            "keys leave when memory is short, and rooms keep their log",
+            "keys are evicted when memory is low, and rooms keep their log",
             .thorough,
-            .enabled(if: Python.hasRedis, "needs a Python with redis; see VENCEJO_PYTHON"),
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3))
         )
         func memory() async throws {

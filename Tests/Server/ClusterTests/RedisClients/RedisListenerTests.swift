@@ -9,7 +9,7 @@ import VencejoClient
 @testable import vencejo
 
 extension RealProcesses {
-    /// What Redis clients use to find their way: Sentinel and Cluster clients, unmodified, while owners die.
+    /// Discovery and failover with unmodified Sentinel and Cluster clients, while owners are killed.
     @Suite struct RedisListenerTests {
         enum Client: String, CaseIterable, CustomTestStringConvertible {
             case direct, sentinel, cluster
@@ -18,10 +18,10 @@ extension RealProcesses {
 
         @Test(
             """
-            kill -9 of the keys' owner under INCR, by a client that keeps to its node, by \
+            kill -9 of the keys' owner under INCR, by a client pinned to its node, by \
             Sentinel.master_for and by RedisCluster: nothing acknowledged is lost or done twice
             """,
-            .enabled(if: Python.hasRedis, "needs a Python with redis; see VENCEJO_PYTHON"),
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(5)),
             arguments: Client.allCases
         )
@@ -33,7 +33,7 @@ extension RealProcesses {
                 let owner = try #require(cluster.nodes.firstIndex { $0.id == partition.owner })
                 let ports: [Int] =
                     switch client {
-                    // A client of the node that dies would have to go elsewhere by itself.
+                    // A client of the node that dies would have to fail over by itself.
                     case .direct: cluster.nodes.indices.filter { $0 != owner }.map { cluster.nodes[$0].resp }
                     case .sentinel: cluster.nodes.map(\.sentinel)
                     case .cluster: cluster.nodes.map(\.respCluster)
@@ -53,7 +53,7 @@ extension RealProcesses {
                     let errors = try #require(report["errors"] as? Int)
                     print("kill -9 of the owner under INCR, \(client): \(lines.all.last ?? "")")
                     #expect(acknowledged > 100)
-                    #expect(report["distinct"] as? Int == acknowledged, "each value is told once")
+                    #expect(report["distinct"] as? Int == acknowledged, "each value is returned once")
                     #expect(final >= acknowledged && final <= acknowledged + errors, "\(report)")
                     #expect(try #require(report["silence"] as? Double) < 10)
                 }
@@ -65,7 +65,7 @@ extension RealProcesses {
 
         @Test(
             "redis-py's Sentinel client: masters, replicas, +switch-master, master_for after kill -9",
-            .enabled(if: Python.hasRedis, "needs a Python with redis; see VENCEJO_PYTHON"),
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3))
         )
         func sentinel() async throws {
@@ -84,7 +84,7 @@ extension RealProcesses {
 
         @Test(
             "redis-py's RedisCluster, sync and asyncio: slots, MOVED, CROSSSLOT, pipelines, shard channels",
-            .enabled(if: Python.hasRedis, "needs a Python with redis; see VENCEJO_PYTHON"),
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3)),
             arguments: [2, 3]
         )
@@ -133,7 +133,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "any node says who owns what, and after a failover it is the live owner",
+            "every node reports the owners, and reports the new one after a failover",
             .timeLimit(.minutes(3))
         )
         func discovery() async throws {
@@ -163,7 +163,7 @@ extension RealProcesses {
                     let port = master.elements?.last?.number ?? 0
                     return (admin, slots, cluster.nodes.first { $0.resp == Int(port) }?.respCluster ?? 0)
                 }
-                /// All of `nodes` name the same owners by all three ways, and these are among `nodes`.
+                /// All of `nodes` report the same owners in all three ways, and these are among `nodes`.
                 func agree(_ nodes: [Int]) async throws -> [Int]? {
                     var owners: [Int]?
                     for index in nodes {
@@ -184,12 +184,12 @@ extension RealProcesses {
                 await cluster.kill(killed)
                 let survivors = [0, 1, 2].filter { $0 != killed }
                 var heirs: [Int] = []
-                let isTold = try await eventually(within: 30) {
+                let isReported = try await eventually(within: 30) {
                     heirs = try await agree(survivors) ?? []
                     return !heirs.isEmpty
                 }
-                #expect(isTold)
-                // What they name serves: a key of each partition is written there without being sent on.
+                #expect(isReported)
+                // The reported owners are right: each accepts a write to its partition without a redirect.
                 for (key, port) in heirs.enumerated() {
                     let name = try #require(
                         (0..<1000).map { "k\($0)" }.first { Int(HashSlot.slot(of: Array($0.utf8))) / 4096 == key }
@@ -204,7 +204,7 @@ extension RealProcesses {
 
         @Test(
             """
-            nodes whose Redis is a cluster's shim follow its Sentinel face over kill -9 of an owner, \
+            nodes that use another cluster as their Redis follow its Sentinel listener when an owner is killed, \
             and guaranteed rooms lose nothing
             """,
             .timeLimit(.minutes(3))

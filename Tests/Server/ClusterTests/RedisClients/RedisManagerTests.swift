@@ -41,7 +41,7 @@ extension RealProcesses {
             a RedisWebSocketManager at two nodes by its REDIS_URL: everybody, rooms, \
             a batch, redis-cli and a browser at a third node
             """,
-            .enabled(if: hasServers, "needs a Python with redis and aiohttp; see VENCEJO_PYTHON"),
+            .enabled(if: hasServers, "needs Python with redis and aiohttp; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3))
         )
         func manager() async throws {
@@ -81,7 +81,7 @@ extension RealProcesses {
                         }
                         ana.send(#"{"batch":50,"user":"ana"}"#)
                         let outside = try await RedisSocket.connect(cluster.nodes[2].resp)
-                        // A foreign program; two instances and the browser hear it.
+                        // An external publisher. Two instances and the browser receive its messages.
                         let json = #"{"type":"message","content":"last","user":"cli"}"#
                         for socket in [ana, ben] { _ = try await socket.await { $0["content"] as? Int == 49 } }
                         #expect(try await outside.call("PUBLISH", "chat_system", json).number == 3)
@@ -91,7 +91,7 @@ extension RealProcesses {
                             #expect(numbers == Array(0..<50), "in order, each once")
                             #expect(socket.objects.count == 53, "nothing twice: \(socket.received)")
                         }
-                        // What the browser publishes is heard by the manager's clients, too.
+                        // What the browser publishes reaches the manager's clients, too.
                         let fromBrowser = #"{"type":"message","content":"from the browser","user":"bea"}"#
                         _ = try await browser.publish("chat_system", Array(fromBrowser.utf8))
                         for socket in [ana, ben] {
@@ -118,7 +118,7 @@ extension RealProcesses {
 
         @Test(
             "with resp.channel_prefix, the rooms of a RedisWebSocketManager are those of Vencejo's own clients",
-            .enabled(if: hasServers, "needs a Python with redis and aiohttp; see VENCEJO_PYTHON"),
+            .enabled(if: hasServers, "needs Python with redis and aiohttp; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3))
         )
         func sharedRooms() async throws {
@@ -128,7 +128,7 @@ extension RealProcesses {
                 try await withInstance(cluster, 0) { port, lines in
                     #expect(try await eventually(within: 30) { lines.contains("psubscribe chat_system:*") })
                     let ana = try PlainSocket.connect(port, "/ws")
-                    // Clients of /ws hear what goes to everybody.
+                    // Clients of /ws receive broadcasts.
                     let ben = try PlainSocket.connect(cluster.nodes[1].gateway, "/ws")
                     let browser = try await cluster.client(2, alone: true)
                     let heard = Shared<[String]>([])
@@ -174,8 +174,8 @@ extension RealProcesses {
         }
 
         @Test(
-            "the manager as it is usually written hears nothing: SUBSCRIBE takes its pattern for a name",
-            .enabled(if: hasServers, "needs a Python with redis and aiohttp; see VENCEJO_PYTHON"),
+            "the manager as usually written receives nothing: SUBSCRIBE treats its pattern as a name",
+            .enabled(if: hasServers, "needs Python with redis and aiohttp; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3))
         )
         func defect() async throws {
@@ -187,7 +187,7 @@ extension RealProcesses {
                     let outside = try await RedisSocket.connect(cluster.nodes[1].resp)
                     #expect(try await outside.call("PUBLISH", "chat_system", "{}").number == 0)
                     #expect(try await outside.call("PUBLISH", "chat_system:blue", "{}").number == 0)
-                    // The channel of that very name is the one that it listens to.
+                    // It is subscribed to the channel with that literal name.
                     #expect(try await outside.call("PUBLISH", "chat_system:*", #"{"content":"here"}"#).number == 1)
                     _ = try await ana.await { $0["content"] as? String == "here" }
                     #expect(ana.objects.count == 1)
@@ -200,7 +200,7 @@ extension RealProcesses {
         @Test(
             "python-socketio's Redis managers: two servers at two nodes, an emitter at a third",
             .thorough,
-            .enabled(if: hasSocketIO, "needs a Python with python-socketio and aiohttp; see VENCEJO_PYTHON"),
+            .enabled(if: hasSocketIO, "needs Python with python-socketio and aiohttp; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3))
         )
         func socketIO() async throws {

@@ -31,7 +31,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a time to live begins after the slow script before it in its pipeline", .timeLimit(.minutes(3)))
+        @Test("a TTL starts only after the slow script ahead of it in the pipeline", .timeLimit(.minutes(3)))
         func pipelinedLock() async throws {
             try await withNode { _, port in
                 let client = try await RedisSocket.connect(port)
@@ -44,7 +44,10 @@ extension RealProcesses {
             }
         }
 
-        @Test("PUBLISH takes 4 MiB, and browsers hear of what is too large for them", .timeLimit(.minutes(3)))
+        @Test(
+            "PUBLISH accepts 4 MiB, and browsers are notified of messages too large for them",
+            .timeLimit(.minutes(3))
+        )
         func largeMessages() async throws {
             try await withNode { cluster, port in
                 let client = try await RedisSocket.connect(port)

@@ -5,7 +5,7 @@ import Testing
 @testable import vencejo
 
 extension RealProcesses {
-    /// Queues, locks, limits and caches that other people's programs build from Lua scripts, at a real cluster.
+    /// Queues, locks, limits and caches that third-party libraries build from Lua scripts, against a real cluster.
     @Suite struct RedisProgramTests {
         private static let hasPrograms = Python.has(
             "bullmq, celery, channels_redis, django_redis, dramatiq, flask_limiter, huey, rq"
@@ -15,7 +15,7 @@ extension RealProcesses {
 
         @Test(
             "Celery, RQ, Dramatiq, Huey, BullMQ, Flask-Limiter, django-redis, channels_redis and redis-py's locks work",
-            .enabled(if: hasPrograms, "needs a Python with these programs; see VENCEJO_PYTHON"),
+            .enabled(if: hasPrograms, "needs Python with these programs; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(5))
         )
         func programs() async throws {
@@ -56,7 +56,7 @@ extension RealProcesses {
 
         @Test(
             "no lock is held twice and no job is lost while the owner of the keys is killed",
-            .enabled(if: hasPrograms, "needs a Python with these programs; see VENCEJO_PYTHON"),
+            .enabled(if: hasPrograms, "needs Python with these programs; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(5))
         )
         func killedOwner() async throws {

@@ -4,7 +4,7 @@ import Testing
 extension RealProcesses {
     @Suite struct RedisUserTests {
         @Test(
-            "a user made at one node can log in at every node, and at one that starts alone after a power failure",
+            "a user created on one node can log in on all, even on one that starts alone after a power failure",
             .timeLimit(.minutes(3))
         )
         func users() async throws {
@@ -30,7 +30,7 @@ extension RealProcesses {
                 }
                 for index in cluster.nodes.indices { await cluster.kill(index) }
                 try cluster.start(1)
-                // Nobody else is there to say which users there are.
+                // No other node is up to supply the users.
                 let isRight = try await eventually(within: 30) {
                     guard let client = try? await RedisSocket.connect(cluster.nodes[1].resp) else { return false }
                     let wrong = try await client.call("AUTH", "shop", "wrong")

@@ -12,7 +12,7 @@ import VencejoClient
 @testable import vencejo
 
 extension RealProcesses {
-    /// Nodes over a real Redis, and other people's programs at the same Redis.
+    /// Nodes backed by a real Redis, which third-party programs also use.
     @Suite(.enabled(if: RedisProcess.isInstalled, "needs redis-server")) struct RedisModeTests {
         private static let python =
             ProcessInfo.processInfo.environment["VENCEJO_PYTHON"] ?? Checkout.root + "/.build/venv/bin/python"
@@ -41,7 +41,7 @@ extension RealProcesses {
             }
         }
 
-        /// A `/ws` connection that has heard a broadcast: it is in the room of everyone.
+        /// A `/ws` connection that has received a broadcast, and so has joined the broadcast room.
         private func joined(_ cluster: ProcessCluster, _ index: Int) async throws -> PlainSocket {
             let socket = try PlainSocket.connect(cluster.nodes[index].gateway, "/ws")
             let mark = "warm-up \(UInt32.random(in: 0 ... .max))"
@@ -63,7 +63,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "any node lists and disconnects the clients of all, and names a node that is silent",
+            "any node lists and disconnects the clients of all nodes, and names an unresponsive one",
             .timeLimit(.minutes(3))
         )
         func clients() async throws {
@@ -87,8 +87,8 @@ extension RealProcesses {
         }
 
         @Test(
-            "foreign redis-py programs hear valid JSON and are heard, each message once",
-            .enabled(if: hasRedisPy, "needs a Python with redis; see VENCEJO_PYTHON"),
+            "external redis-py programs send and receive valid JSON, each message once",
+            .enabled(if: hasRedisPy, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3))
         )
         func foreign() async throws {
@@ -158,7 +158,7 @@ extension RealProcesses {
                 let other = try await joined(cluster, 1)
                 var number = 0
                 var local: Set<Int> = []
-                /// One member of the first node speaks; true when the other one has heard it.
+                /// One member on the first node publishes. Returns true once the other has received it.
                 func speak() async throws -> Bool {
                     number += 1
                     let own = number
@@ -172,7 +172,7 @@ extension RealProcesses {
                 for _ in 0..<20 { #expect(try await speak()) }
                 redis.kill()
                 let isNoticed = try await eventually(within: 30) {
-                    #expect(try await speak(), "members of one node talk on")
+                    #expect(try await speak(), "members on one node still reach each other")
                     return try await redisStatus(cluster, 0).status.isFallback
                 }
                 #expect(isNoticed)
@@ -195,7 +195,7 @@ extension RealProcesses {
                     }
                     return !isAnyFallback
                 }
-                #expect(isBack, "without anybody's help")
+                #expect(isBack, "without intervention")
                 #expect(try await health(cluster, 0) == #"{"status":"healthy"}"#)
                 #expect(try await speak())
                 let last = number
@@ -206,7 +206,7 @@ extension RealProcesses {
                     #expect(!socket.objects.contains { $0["type"] as? String == "error" }, "\(socket.received)")
                 }
                 let heard = first[1].objects.compactMap { $0["content"] as? Int }
-                #expect(heard == Array(1...last), "each once, in order, over the outage")
+                #expect(heard == Array(1...last), "each once, in order, across the outage")
                 for socket in first + [other] { socket.close() }
             }
         }
@@ -223,7 +223,7 @@ extension RealProcesses {
                 try await cluster.startAndAwaitReady()
                 let publisher = try await cluster.client(0, alone: true)
                 for number in 1...10 { _ = try await publisher.publish("work:queue", Array("\(number)".utf8)) }
-                /// The consumer's place is in Redis; offset n is the sequence n - 1 of the stream.
+                /// The consumer's cursor is in Redis; offset n is sequence number n - 1 of the stream.
                 func isKept(_ offset: Int) async throws -> Bool {
                     try await eventually(within: 20) {
                         let groups = try redis.command(["XINFO", "GROUPS", "chat_system:stream:work:queue"])
@@ -253,7 +253,7 @@ extension RealProcesses {
                 first.send(#"{"id":3,"ack":{"channel":"work:queue","offset":3,"epoch":"\#(epoch)"}}"#)
                 _ = try await first.await { $0["id"] as? Int == 3 && $0["ack"] != nil }
                 #expect(try await eventually(within: 20) { received() == Array(1...7) }, "\(received())")
-                // No close frame, no word: it is gone with the messages 4 to 7 in its hands.
+                // It vanishes without a close frame, leaving messages 4 to 7 unacknowledged.
                 first.close()
                 #expect(try await isKept(3))
 
@@ -282,12 +282,12 @@ extension RealProcesses {
         }
 
         @Test(
-            "a subscriber resumes by position over crashes of Redis and of its node, and misses nothing",
+            "a subscriber resumes by position across crashes of Redis and of its node, and misses nothing",
             .timeLimit(.minutes(3))
         )
         func resume() async throws {
             try await run {
-                // With a disk; every write is on it before it is answered.
+                // With persistence: every write is synced before it is acknowledged.
                 $0.redisArguments = ["--appendonly", "yes", "--appendfsync", "always"]
             } _: { cluster, redis in
                 try await cluster.startAndAwaitReady()
@@ -352,7 +352,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "a restart of Redis that may have lost messages begins a new epoch, and who missed nothing goes on",
+            "a Redis restart that may have lost messages starts a new epoch; clients that missed nothing resume",
             .timeLimit(.minutes(3))
         )
         func anotherHistory() async throws {
@@ -406,7 +406,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "Redis stalls for ten seconds: members of a node hear each message once and in order",
+            "Redis stalls for ten seconds: members on one node receive each message once and in order",
             .timeLimit(.minutes(3))
         )
         func stall() async throws {
@@ -458,7 +458,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a best-effort subscriber that was away does not get what it missed", .timeLimit(.minutes(3)))
+        @Test("a best-effort subscriber that was disconnected does not get what it missed", .timeLimit(.minutes(3)))
         func atMostOnce() async throws {
             try await run { cluster, _ in
                 try await cluster.startAndAwaitReady()
@@ -535,7 +535,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "REDIS_ENABLED alone: health and statistics ask Redis, rooms stay on the node",
+            "REDIS_ENABLED alone: health and statistics query Redis, rooms stay on the node",
             .timeLimit(.minutes(3))
         )
         func withoutPubSub() async throws {
@@ -564,7 +564,10 @@ extension RealProcesses {
             }
         }
 
-        @Test("a node without its Redis starts beside it, though both have the same port", .timeLimit(.minutes(1)))
+        @Test(
+            "a node with Redis disabled starts next to Redis, although both have the same port",
+            .timeLimit(.minutes(1))
+        )
         func takenPort() async throws {
             try await run(nodes: 1) {
                 $0.hasRedisClients = true
@@ -579,7 +582,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("nodes at different Redis servers warn of each other", .timeLimit(.minutes(3)))
+        @Test("nodes on different Redis servers warn about each other", .timeLimit(.minutes(3)))
         func differentServers() async throws {
             try await run { cluster, _ in
                 let second = try RedisProcess(port: FreePorts.take(1)[0])
@@ -593,7 +596,7 @@ extension RealProcesses {
                     return warnings.contains { $0.contains("n2 responds but is not registered") }
                 }
                 #expect(isWarned)
-                // Brought to the same server, the warning goes away.
+                // Once both use the same server, the warning clears.
                 #expect(await cluster.stop(1) == .code(0))
                 try cluster.start(1)
                 let isWell = try await eventually(within: 60) {

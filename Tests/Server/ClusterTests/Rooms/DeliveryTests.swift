@@ -47,7 +47,7 @@ extension RealProcesses {
                     }
                 }
                 #expect(try await eventually(within: 30) { ready.value == 6 })
-                // From all nodes at once.
+                // From all nodes concurrently.
                 let count = 60
                 try await withThrowingTaskGroup(of: Void.self) { group in
                     for index in cluster.nodes.indices {
@@ -84,7 +84,7 @@ extension RealProcesses {
                 let offsets = (lists["0 across:room"] ?? []).map(\.offset)
                 #expect(offsets == Array(2...UInt64(count * 3 + 1)), "dense, after the first one")
 
-                // Best effort is not there for those who come later.
+                // Best-effort messages are not kept for later subscribers.
                 let late = try await cluster.client(1, alone: true)
                 await #expect(throws: ClientFailure.self) { _ = try await late.history("best:room") }
                 let lateMessages = Shared(0)
@@ -109,7 +109,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "kill -9 of the owner right after the acknowledgement: the message is there",
+            "a message survives kill -9 of the owner right after the acknowledgement",
             .timeLimit(.minutes(5))
         )
         func killAfterAcknowledgement() async throws {
@@ -149,7 +149,7 @@ extension RealProcesses {
                     socket.send(#"{"type":"join","room":"plain:room"}"#)
                     _ = try await socket.await { $0["type"] as? String == "joined" }
                 }
-                // Joining the room of everyone takes a moment on each node: ask until all have heard one.
+                // Joining the broadcast room takes a moment on each node, so retry until all have received one.
                 let isJoined = try await eventually(within: 20) {
                     sockets[0].send(#"{"content":"warm-up","user":"ana"}"#)
                     try await Task.sleep(for: .milliseconds(100))
@@ -209,7 +209,7 @@ extension RealProcesses {
         private static let hasCurl = FileManager.default.isExecutableFile(atPath: "/usr/bin/curl")
 
         @Test(
-            "curl publishes through the server API, and a repeat with the same key takes effect once",
+            "curl publishes through the server API, and a retry with the same idempotency key takes effect once",
             .enabled(if: hasCurl, "needs curl"),
             .timeLimit(.minutes(3)),
             arguments: RunMode.here
@@ -219,7 +219,7 @@ extension RealProcesses {
                 try await cluster.startAndAwaitReady()
                 let body = #"{"channel":"curl:room","data":{"text":"hello"},"idempotency_key":"key-1"}"#
                 var answers: [String] = []
-                // The repeat goes to another node.
+                // The retry goes to another node.
                 for index in [0, 1, 0] {
                     let url = "http://127.0.0.1:\(cluster.nodes[index].gateway)/api/publish"
                     let result = try await Executable.run("curl", ["-sS", "-f", "-d", body, url])

@@ -4,7 +4,7 @@ import Testing
 @testable import vencejo
 
 extension RealProcesses {
-    @Suite(.enabled(if: Python.has("websockets, jwt"), "needs a Python with websockets and PyJWT"))
+    @Suite(.enabled(if: Python.has("websockets, jwt"), "needs Python with websockets and PyJWT"))
     struct IdentityTests {
         private static let secret = "a secret for the tokens of the tests only"
 
@@ -54,7 +54,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "ids, cursors, attempts and a webhook's backlog outlive a move of all directories",
+            "ids, cursors, attempts and a webhook's backlog survive a move of all directories",
             .timeLimit(.minutes(4))
         )
         func move() async throws {

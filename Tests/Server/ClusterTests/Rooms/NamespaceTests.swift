@@ -6,20 +6,20 @@ import Testing
 
 /// Network namespaces, for tests that need them.
 enum Namespaces {
-    /// Why there can be no namespaces here; nil when there can.
+    /// Why namespaces are unavailable here, or nil if they are available.
     static let areMissing: String? = {
-        guard geteuid() == 0 else { return "needs root, to make network namespaces" }
+        guard geteuid() == 0 else { return "needs root to create network namespaces" }
         for name in ["ip", "nft", "nsenter", "unshare", "mount"] where path(of: name) == nil {
             return "needs \(name)"
         }
-        // Root in a container may lack the right.
+        // Root in a container may lack the capability.
         let check = Process()
         check.executableURL = URL(fileURLWithPath: path(of: "unshare") ?? "")
         check.arguments = ["--net", "--mount", "--propagation", "private", "/bin/true"]
         check.standardError = FileHandle.nullDevice
-        guard (try? check.run()) != nil else { return "unshare does not start" }
+        guard (try? check.run()) != nil else { return "unshare failed to start" }
         check.waitUntilExit()
-        return check.terminationStatus == 0 ? nil : "this machine lets nobody make network namespaces"
+        return check.terminationStatus == 0 ? nil : "this machine does not allow creating network namespaces"
     }()
 
     private static func path(of name: String) -> String? {
@@ -29,8 +29,8 @@ enum Namespaces {
 }
 
 extension RealProcesses {
-    /// Real nodes in network namespaces of their own, with faults on the wires between them: small runs of `bench
-    /// faults`, which makes the namespaces.
+    /// Real nodes in separate network namespaces, with network faults between them. These are small runs of `bench
+    /// faults`, which creates the namespaces.
     @Suite(.enabled(if: Namespaces.areMissing == nil, "\(Namespaces.areMissing ?? "")"))
     struct NamespaceTests {
         private static func arguments(_ cells: String, victims: String = "owner") -> [String] {
@@ -45,7 +45,7 @@ extension RealProcesses {
             try await BenchProgram.run(Self.arguments(cells, victims: victims), within: seconds).report
         }
 
-        /// Nothing lost, doubled or reordered, everything acknowledged, and the logs of all nodes equal.
+        /// Nothing lost, duplicated or reordered, everything acknowledged, and the logs of all nodes equal.
         private func expectIntact(_ report: BenchProgram.Report, cells: Int) {
             #expect(report.faults == [])
             #expect(report.measurements.count == cells)
@@ -76,7 +76,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "a node that is heard and hears nothing, or the reverse, does not make owners change endlessly",
+            "a one-way network partition, in either direction, does not cause endless failovers",
             .thorough,
             .timeLimit(.minutes(5))
         )
@@ -84,7 +84,7 @@ extension RealProcesses {
             let report = try await run("send-only,receive-only")
             expectIntact(report, cells: 2)
             for row in 0..<2 {
-                // 64 partitions: each is taken over at most once, and then there is rest.
+                // Each of the 64 partitions fails over at most once, and then ownership is stable.
                 let early = try #require(report.number("Ownerships won", "in the first 60 % of the fault", row: row))
                 let rest = try #require(report.number("Ownerships won", "in the rest", row: row))
                 #expect(early <= 128)
@@ -94,7 +94,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "an isolated node says degraded, refuses guaranteed publishes for now, and serves local best effort",
+            "an isolated node is degraded, temporarily refuses guaranteed publishes, and serves local best effort",
             .timeLimit(.minutes(4))
         )
         func isolated() async throws {
@@ -135,7 +135,7 @@ extension RealProcesses {
             #expect((try? FileManager.default.contentsOfDirectory(atPath: "/run/netns")) == namespaces)
         }
 
-        /// Whose command lines contain `text`.
+        /// The processes whose command lines contain `text`.
         private static func processes(naming text: String) -> [String] {
             let all = (try? FileManager.default.contentsOfDirectory(atPath: "/proc")) ?? []
             return all.filter { entry in

@@ -8,7 +8,7 @@ import VencejoClient
 @testable import vencejo
 
 extension Lines {
-    /// What centrifuge_recover.py has told under that name.
+    /// What centrifuge_recover.py has reported under that name.
     fileprivate func events(_ name: String) -> [[String: Any]] {
         all.compactMap { line in
             let object = try? JSONSerialization.jsonObject(with: Data(line.utf8)) as? [String: Any]
@@ -23,7 +23,7 @@ extension Lines {
 }
 
 extension RealProcesses {
-    /// Other people's clients, unmodified. They need a Python with them, as `.ci/test` makes one:
+    /// Unmodified third-party clients. They need a Python environment like the one that `.ci/test` creates:
     ///
     ///     python3 -m venv .build/venv
     ///     .build/venv/bin/pip install centrifuge-python pyjwt websockets redis python-socketio aiohttp
@@ -35,7 +35,7 @@ extension RealProcesses {
 
         @Test(
             "centrifuge-python: cut off by kill -9 of its node, it resumes and misses nothing",
-            .enabled(if: hasPython, "needs a Python with centrifuge-python; see VENCEJO_PYTHON"),
+            .enabled(if: hasPython, "needs Python with centrifuge-python; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(5)),
             arguments: RunMode.here
         )
@@ -83,8 +83,8 @@ extension RealProcesses {
         }
 
         @Test(
-            "centrifuge-python in Protobuf: its node is drained and says 3001; later it has missed nothing",
-            .enabled(if: hasPython, "needs a Python with centrifuge-python; see VENCEJO_PYTHON"),
+            "centrifuge-python with Protobuf gets 3001 when its node is drained, and misses nothing",
+            .enabled(if: hasPython, "needs Python with centrifuge-python; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(5)),
             arguments: RunMode.here
         )
@@ -99,10 +99,10 @@ extension RealProcesses {
                     let config = ["--config", cluster.configurationPath]
                     let drained = try await Executable.run(["drain", "n1"] + config)
                     #expect(drained.exit == .code(0), "\(drained.lines)")
-                    let isTold = try await eventually(within: 10) {
+                    let isReported = try await eventually(within: 10) {
                         lines.events("connecting").contains { $0["code"] as? Int == 3001 }
                     }
-                    #expect(isTold, "\(lines.all.filter { !$0.contains("pub") })")
+                    #expect(isReported, "\(lines.all.filter { !$0.contains("pub") })")
                     for number in 21...60 { _ = try await publisher.publish(room, Array("{\"n\":\(number)}".utf8)) }
                     #expect(try await Executable.run(["undrain", "n1"] + config).exit == .code(0))
                     let isResumed = try await eventually(within: 30) { lines.events("publication").count >= 60 }
@@ -116,8 +116,8 @@ extension RealProcesses {
         }
 
         @Test(
-            "centrifuge-python renews tokens of two seconds, also after an exchange of keys, and stays connected",
-            .enabled(if: Python.has("centrifuge, jwt"), "needs a Python with centrifuge-python and PyJWT"),
+            "centrifuge-python refreshes two-second tokens, even after a key rotation, and stays connected",
+            .enabled(if: Python.has("centrifuge, jwt"), "needs Python with centrifuge-python and PyJWT"),
             .timeLimit(.minutes(3))
         )
         func tokens() async throws {
@@ -162,8 +162,8 @@ extension RealProcesses {
         }
 
         @Test(
-            "a backend made with aiohttp for Centrifugo's connect proxy lets centrifuge-python in",
-            .enabled(if: Python.has("centrifuge, aiohttp"), "needs a Python with centrifuge-python and aiohttp"),
+            "an aiohttp backend for Centrifugo's connect proxy admits centrifuge-python",
+            .enabled(if: Python.has("centrifuge, aiohttp"), "needs Python with centrifuge-python and aiohttp"),
             .timeLimit(.minutes(3))
         )
         func connectHook() async throws {
@@ -193,7 +193,7 @@ extension RealProcesses {
 
         @Test(
             "the websockets library speaks /ws across nodes",
-            .enabled(if: hasPython, "needs a Python with websockets; see VENCEJO_PYTHON"),
+            .enabled(if: hasPython, "needs Python with websockets; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3)),
             arguments: RunMode.here
         )

@@ -11,7 +11,7 @@ extension RealProcesses {
     @Suite struct ServerCallTests {
         @Test(
             "cent broadcasts, sends batches and reads histories, in rooms of all nodes",
-            .enabled(if: Python.has("cent"), "needs a Python with cent"),
+            .enabled(if: Python.has("cent"), "needs Python with cent"),
             .timeLimit(.minutes(3)),
             arguments: RunMode.here
         )
@@ -27,7 +27,7 @@ extension RealProcesses {
 
         @Test(
             "cent lists, subscribes and disconnects the clients of other nodes, schedules, and removes a history",
-            .enabled(if: Python.has("centrifuge, cent, jwt"), "needs a Python with centrifuge-python, cent and PyJWT"),
+            .enabled(if: Python.has("centrifuge, cent, jwt"), "needs Python with centrifuge-python, cent and PyJWT"),
             .timeLimit(.minutes(3))
         )
         func sessions() async throws {
@@ -61,7 +61,10 @@ extension RealProcesses {
             }
         }
 
-        @Test("metrics show where clients crowd, and the audit log who has looked at them", .timeLimit(.minutes(3)))
+        @Test(
+            "metrics show where clients are concentrated, and the audit log shows who listed them",
+            .timeLimit(.minutes(3))
+        )
         func crowds() async throws {
             let audit = FileManager.default.temporaryDirectory.appending(path: "audit-\(UUID())").path
             defer { for file in [audit, audit + ".rooms"] { try? FileManager.default.removeItem(atPath: file) } }
@@ -91,8 +94,8 @@ extension RealProcesses {
         }
 
         @Test(
-            "a message comes again and then goes to the dead-letter room once, although its owner dies in between",
-            .enabled(if: Python.has("websockets"), "needs a Python with websockets"),
+            "a message is redelivered and then dead-lettered once, although its owner dies in between",
+            .enabled(if: Python.has("websockets"), "needs Python with websockets"),
             .timeLimit(.minutes(3))
         )
         func deadLetter() async throws {
@@ -124,7 +127,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "the outbox for browsers sends each message once and in order, from two tabs and with lost answers",
+            "the outbox for browsers sends each message once and in order, from two tabs and with lost replies",
             .enabled(
                 if: succeeds(installed("node") ?? "", ["--experimental-websocket", "-e", "0"]),
                 "needs Node.js 20"
@@ -178,7 +181,7 @@ extension RealProcesses {
 }
 
 extension ProcessCluster {
-    /// A new cluster is ready a moment before all its nodes know that they have the same program.
+    /// A new cluster is ready a moment before all its nodes know that they run the same version.
     func awaitNewestLevel() async throws {
         for index in nodes.indices {
             try #require(try await eventually(within: 30) { try await status(index).featureLevel ?? 0 >= 3 })

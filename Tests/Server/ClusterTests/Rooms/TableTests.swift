@@ -7,7 +7,7 @@ import Testing
 extension RealProcesses {
     @Suite struct TableTests {
         private static let secret = "a secret for the tokens of the tests only"
-        /// The SDK is only on npm, so it has to be brought (docs/internals/contributing.md).
+        /// The SDK is only on npm, so it has to be fetched separately (docs/internals/contributing.md).
         private static let sdk = ProcessInfo.processInfo.environment["VENCEJO_CENTRIFUGE_JS"]
 
         /// Runs a script that gets the nodes' addresses, with those of the room's owner last. That node is killed
@@ -43,7 +43,7 @@ extension RealProcesses {
             "webhooks and a Redis consumer group get every event in order, while the receiver is down and a node dies",
             .enabled(
                 if: Python.has("centrifuge, jwt, redis, standardwebhooks"),
-                "needs a Python with centrifuge-python, PyJWT, redis and standardwebhooks"
+                "needs Python with centrifuge-python, PyJWT, redis and standardwebhooks"
             ),
             .timeLimit(.minutes(3))
         )

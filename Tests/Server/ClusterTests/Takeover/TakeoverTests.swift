@@ -8,7 +8,7 @@ import VencejoClient
 @testable import vencejo
 
 extension RealProcesses {
-    /// From nodes that share their rooms through Redis to a cluster of their own.
+    /// Migration from Redis mode to cluster mode.
     @Suite(.enabled(if: RedisProcess.isInstalled, "needs redis-server"))
     struct TakeoverTests {
         private static let own = ["VENCEJO_CLUSTER_BACKPLANE": "cluster"]
@@ -21,7 +21,7 @@ extension RealProcesses {
             return (result.exit, result.lines.joined(separator: "\n"))
         }
 
-        /// Restarts a node as one of the cluster.
+        /// Restarts a node in cluster mode.
         private static func restart(_ index: Int, _ cluster: ProcessCluster) async throws {
             await cluster.stop(index)
             var arguments = ["serve", "--node", cluster.nodes[index].id, "--config", cluster.configurationPath]
@@ -125,7 +125,7 @@ extension RealProcesses {
                     .position
                 }
                 #expect(try await reader.value == [1, 2, 3, 4, 5])
-                // Cursors are stored once a second. Offset 3 is the sequence 2 of the stream.
+                // Cursors are stored once a second. Offset 3 is sequence number 2 of the stream.
                 let isStored = try await eventually(within: 5) {
                     let groups = try cluster.redis?.command(["XINFO", "GROUPS", "chat_system:stream:orders"]) ?? ""
                     return groups.contains("consumer:biller") && groups.contains("-2\r\n")
