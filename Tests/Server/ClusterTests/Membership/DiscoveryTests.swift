@@ -92,7 +92,7 @@ extension RealProcesses {
                 let result = try await Executable.run(
                     ["move", "\(partition)", node, "--config", cluster.configurationPath]
                 )
-                return result.exit == .code(0) || result.lines.contains { $0.contains("there already") }
+                return result.exit == .code(0) || result.lines.contains { $0.contains("already the preferred") }
             }
             if !done { throw ClusterFailure("partition \(partition) did not move to \(node)") }
         }

@@ -601,7 +601,7 @@ extension RealProcesses {
                 try cluster.start(1)
                 let isWell = try await eventually(within: 60) {
                     let warnings = try await cluster.status(0).warnings
-                    return !warnings.contains { $0.contains("n2 answers") }
+                    return !warnings.contains { $0.contains("n2 responds") }
                 }
                 #expect(isWell)
             }
