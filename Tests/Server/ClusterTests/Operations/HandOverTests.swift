@@ -22,7 +22,7 @@ import Testing
         "RedisBridge": ["redis"],
         "NodeMetrics": ["slo"],
         "NodeSetup": ["cluster.threads", "cluster.io_uring", "cluster.busy_polling"],
-        "NodeListeners": ["gateway.listen_backlog", "gateway.rpc_url", "gateway.rpc_routes"],
+        "ClientListeners": ["gateway.listen_backlog", "gateway.rpc_url", "gateway.rpc_routes"],
         "ShimListeners": ["resp.cluster_redirects"],
         "ShardForwarders": [
             "lifecycle.stream", "lifecycle.stream_length", "auth.webhook_secret", "limits.webhook_backlog",
