@@ -183,7 +183,7 @@ extension ClusterConfiguration.Limits {
             \.roomsPerPartition,
             16...10_000_000,
             """
-            Maximum rooms in use per partition: those with messages, subscribers, remembered message IDs or named \
+            Maximum rooms in use per partition: those with messages, subscribers, idempotency keys or named \
             cursors. Beyond that, publishes to new rooms are rejected. Unused rooms make way for new ones.
             """
         ),
@@ -283,13 +283,13 @@ extension ClusterConfiguration.Limits {
             "idempotency_window",
             \.idempotencyWindow,
             .seconds(1)...(.seconds(7 * 86400)),
-            "How long a room remembers a message ID, so that a retried publish takes effect only once."
+            "How long a room remembers an idempotency key, so that a retried publish takes effect only once."
         ),
         .integer(
             "idempotency_entries",
             \.idempotencyEntries,
             1...10_000_000,
-            "Maximum message IDs that each room remembers."
+            "Maximum idempotency keys that each room remembers."
         ),
     ]
 }
