@@ -38,7 +38,7 @@ struct PublishBodyTests {
             (#"{"channel":"a\n","data":1}"#, "without control characters"),
             (#"{"channel":"a","data":1,"tags":{"a":1}}"#, "tags must be an object whose values are strings"),
             (#"{"channel":"a","b64data":"a"}"#, "b64data must be a base64 string"),
-            (#"{"channel":"a","data":1,"idempotency_key":5}"#, "idempotency_key must be a text"),
+            (#"{"channel":"a","data":1,"idempotency_key":5}"#, "idempotency_key must be a string"),
         ]
     )
     func fields(body: String, expected: String) throws {
