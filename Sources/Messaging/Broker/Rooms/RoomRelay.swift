@@ -38,8 +38,9 @@ final class RoomRelay: Relay {
         /// Registers a room, and asks for the messages since it was last live.
         case registration(FetchRequest)
         case fetch(FetchRequest, hub: Int, RoomRequest.Fetch)
-        /// Answered when the owner has noted these numbers of subscribers.
-        case counts([SubscriberCount], hub: Int, token: UInt64)
+        /// Answered when the owner has noted the room's number of subscribers. The number is read each time the request
+        /// is sent, because an older one would overwrite what the owner has learned since.
+        case counts(RoomName, hub: Int, token: UInt64)
         /// Answered when the owner has noted this node's patterns. If the request is repeated, it contains all patterns
         /// at that time.
         case patterns(hub: Int, token: UInt64)
@@ -430,7 +431,9 @@ final class RoomRelay: Relay {
         case .registration(var request), .fetch(var request, _, _):
             request.token = token
             context.send(.fetch(request), to: owner)
-        case .counts(let counts, _, _): context.send(.subscribers(partition, token: token, counts), to: owner)
+        case .counts(let name, _, _):
+            let count = SubscriberCount(room: name, count: UInt32(clamping: rooms[name]?.subscribers ?? 0))
+            context.send(.subscribers(partition, token: token, [count]), to: owner)
         case .receipt: context.send(.subscribers(partition, token: token, []), to: owner)
         case .patterns: sendAllPatterns(token: token)
         case .announce(let room, let body, _, _):
@@ -517,14 +520,13 @@ final class RoomRelay: Relay {
 
     /// Changes the number of subscribers by `delta`. With `token` 0, nobody waits until the owner has noted it.
     func count(_ name: RoomName, hub: Int, delta: Int32, token: UInt64) {
-        guard let room = rooms[name] else {
+        guard rooms[name] != nil else {
             if token != 0 { context.notify(.counted(token: token), to: hub) }
             return
         }
         rooms[name]?.subscribers += delta
         guard token != 0 else { return reportCount(name) }
-        let count = SubscriberCount(room: name, count: UInt32(clamping: room.subscribers + delta))
-        ask(.counts([count], hub: hub, token: token))
+        ask(.counts(name, hub: hub, token: token))
     }
 
     private func reportCount(_ name: RoomName) {

@@ -74,6 +74,23 @@ struct ChannelTests {
         #expect(clients[1].received["pattern " + prefix + "weather"] == nil)
     }
 
+    @Test("a retried count does not overwrite a newer one")
+    func retriedCount() throws {
+        let (cluster, clients) = try ChannelTests.start()
+        let node = try #require(cluster.owner(of: "be:x")) % 3 + 1
+        let subscribers = (0..<3).map { _ in MiniClient(cluster, on: node) }
+        for (index, client) in subscribers.enumerated() {
+            cluster.isLost = { _, _, message in if case .subscribers = message { index == 1 } else { false } }
+            client.subscribe("be:x", SubscribeOptions(isCounted: true))
+            cluster.run(milliseconds: 20)
+        }
+        cluster.run(milliseconds: 5000)
+        let publish = clients[0].publishCounted("be:x", "hello")
+        cluster.run(milliseconds: 20)
+        MiniClient.deliver(cluster, clients + subscribers)
+        #expect(clients[0].counted[publish] == .success(3))
+    }
+
     @Test("patterns are bounded, and the changes within a tick are sent once")
     func manyPatterns() throws {
         let (cluster, clients) = try ChannelTests.start { $0.hub.maxPatterns = 100 }
