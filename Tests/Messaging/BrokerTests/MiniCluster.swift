@@ -398,7 +398,7 @@ final class MiniCluster {
     }
 
     /// Gossips the feature levels of the given nodes. The levels of all others are not reported.
-    func notify(_ told: [Int: UInt16]) {
+    func announceLevels(_ told: [Int: UInt16]) {
         levels = [:]
         for (number, level) in told { levels[NodeID(UInt64(number))] = level }
         gossip()

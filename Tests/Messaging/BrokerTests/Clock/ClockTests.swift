@@ -167,7 +167,7 @@ import Testing
     @Test("one node's clock is an hour off: keys live as long as they should, whoever owns them", arguments: [1, -1])
     func wrongClock(direction: Int64) throws {
         let cluster = try MiniCluster(partitions: 2) { $0.keyPartitions = 1 }
-        cluster.notify([1: 2, 2: 2, 3: 2])
+        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.ahead[NodeID(2)] = direction * Self.hour
         cluster.run(milliseconds: 5000)
         try make(1, ownKeysOf: cluster)
@@ -213,7 +213,7 @@ import Testing
         // Before the feature level owners go by their own clocks.
         try make(2, ownKeysOf: cluster)
         #expect(ask(cluster, "SET old x EX 60") == "+OK")
-        cluster.notify([1: 2, 2: 2, 3: 2])
+        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 2000)
         try make(1, ownKeysOf: cluster)
         #expect(cluster.broker(1).status().logTimeLead > .seconds(3500))
@@ -228,7 +228,7 @@ import Testing
     @Test("a node that starts with a wrong clock and is made an owner at once writes the cluster's time")
     func restartedOwner() throws {
         let cluster = try MiniCluster(partitions: 2) { $0.keyPartitions = 1 }
-        cluster.notify([1: 2, 2: 2, 3: 2])
+        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 5000)
         try make(1, ownKeysOf: cluster)
         #expect(ask(cluster, "SET session x EX 1800") == "+OK")
@@ -255,7 +255,7 @@ import Testing
         cluster.ahead[NodeID(2)] = Self.hour
         let clients = (1...3).map { MiniClient(cluster, on: $0) }
         for round in 0..<100 {
-            if round == 40 { cluster.notify([1: 2, 2: 2, 3: 2]) }
+            if round == 40 { cluster.announceLevels([1: 2, 2: 2, 3: 2]) }
             for (row, client) in clients.enumerated() { client.publish("room-\(round % 8 + row)", "x") }
             cluster.run(milliseconds: 10)
         }
@@ -277,7 +277,7 @@ import Testing
         cluster.broker(1).onDisk(.full)
         cluster.run(milliseconds: 2000)
         #expect(pulses == 0)
-        cluster.notify([1: 2, 2: 2, 3: 2])
+        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 5000)
         #expect(pulses > 0)
     }

@@ -14,7 +14,7 @@ import Testing
         MiniCluster, owner: Int, one: Int, other: Int
     ) {
         let cluster = try MiniCluster(partitions: 2, adjust: adjust)
-        cluster.notify([1: 3, 2: 3, 3: 3])
+        cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 3000)
         let owner = try #require(cluster.owner(of: "own"))
         return (cluster, owner, owner % 3 + 1, (owner + 1) % 3 + 1)

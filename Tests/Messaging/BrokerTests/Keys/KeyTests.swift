@@ -34,7 +34,7 @@ struct KeyTests {
         clients[0].execute("SET key value")
         cluster.run(milliseconds: 1000)
         #expect(levels() == [1, 1, 1] && cluster.broker(1).featureLevel == 1)
-        cluster.notify([1: 2, 2: 2, 3: 2])
+        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 3000)
         #expect(levels() == [2, 2, 2] && cluster.broker(1).featureLevel == 2)
         let owner = try #require(cluster.keyOwner())
@@ -60,7 +60,7 @@ struct KeyTests {
         cluster.isLost = { _, to, message in
             if case .raft(.control, _) = message { to == NodeID(UInt64(owner)) } else { false }
         }
-        cluster.notify([1: 2, 2: 2, 3: 2])
+        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 1000)
         #expect(cluster.broker(leader).featureLevel == 2 && cluster.broker(owner).featureLevel == 1)
         let client = clients[leader - 1]
@@ -79,7 +79,7 @@ struct KeyTests {
     @Test("what a script publishes reaches the rooms once, whatever their class, and all replicas ran the script")
     func scripts() throws {
         let (cluster, clients) = try KeyTests.start()
-        cluster.notify([1: 2, 2: 2, 3: 2])
+        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 3000)
         for room in ["be:x", "x"] { clients[0].subscribe(room) }
         cluster.run(milliseconds: 20)
@@ -205,7 +205,7 @@ struct KeyTests {
     @Test("replies to reads and writes that exceed a frame arrive in parts", arguments: [UInt16(2), 3])
     func inParts(level: UInt16) throws {
         let (cluster, clients) = try KeyTests.start()
-        cluster.notify([1: level, 2: level, 3: level])
+        cluster.announceLevels([1: level, 2: level, 3: level])
         cluster.run(milliseconds: 3000)
         let owner = try #require(cluster.keyOwner())
         let other = clients[owner % 3]
@@ -250,7 +250,7 @@ struct KeyTests {
     @Test("a read's long replies come in small parts, between which other commands are answered")
     func longRead() throws {
         let (cluster, clients) = try KeyTests.start()
-        cluster.notify([1: 3, 2: 3, 3: 3])
+        cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 3000)
         let other = clients[try #require(cluster.keyOwner()) % 3]
         let value = (0..<600_000).map { "\(10_000_000 + $0)" }.joined()
@@ -281,7 +281,7 @@ struct KeyTests {
             return clients[0].reply(asked)
         }
         #expect(reply("SET c:a 1") == "+OK\r\n" && reply("TTL c:a") == ":-1\r\n")
-        cluster.notify([1: 2, 2: 2, 3: 2])
+        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 3000)
         #expect(reply("SET c:a 1") == "+OK\r\n" && reply("TTL c:a") == ":60\r\n")
         cluster.kill(try #require(cluster.keyOwner()) == 1 ? 2 : try #require(cluster.keyOwner()))
@@ -448,7 +448,7 @@ struct KeyTests {
             (1...3).map { cluster.broker($0).keyPartition(partition)?.keyspace.configuration.maxMemoryPolicy }
         }
         #expect(policies() == [.noEviction, .noEviction, .noEviction])
-        cluster.notify([1: 2, 2: 2, 3: 2])
+        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 3000)
         #expect(policies() == [.allKeysLFU, .allKeysLFU, .allKeysLFU])
     }

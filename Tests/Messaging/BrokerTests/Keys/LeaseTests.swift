@@ -20,7 +20,7 @@ final class KeyScene {
             $0.keyPartitions = 1
             adjust(&$0)
         }
-        cluster.notify([1: level, 2: level, 3: level])
+        cluster.announceLevels([1: level, 2: level, 3: level])
         cluster.run(milliseconds: 3000)
         group = GroupID(partition: PartitionID(UInt32(cluster.broker(1).settings.partitions)))
         owner = try #require(cluster.keyOwner())

@@ -20,7 +20,7 @@ struct WorkScene {
             $0.featureLevel = level
             adjust(&$0)
         }
-        cluster.notify(Dictionary(uniqueKeysWithValues: (1...nodes).map { ($0, level) }))
+        cluster.announceLevels(Dictionary(uniqueKeysWithValues: (1...nodes).map { ($0, level) }))
         cluster.run(milliseconds: 2000)
         client = MiniClient(cluster, on: 1)
         try #require(broker.featureLevel == level)

@@ -48,19 +48,19 @@ import Testing
         let cluster = try MiniCluster(nodes: 3, partitions: 2) { $0.featureLevel = 3 }
         cluster.run(milliseconds: 2000)
         #expect(levels(cluster, [1, 2, 3]) == [1, 1, 1], "no node has reported its level")
-        cluster.notify([1: 3, 2: 3])
+        cluster.announceLevels([1: 3, 2: 3])
         cluster.run(milliseconds: 2000)
         #expect(levels(cluster, [1, 2, 3]) == [1, 1, 1], "n3 has not reported its level")
-        cluster.notify([1: 3, 2: 3, 3: 1])
+        cluster.announceLevels([1: 3, 2: 3, 3: 1])
         cluster.run(milliseconds: 2000)
         #expect(levels(cluster, [1, 2, 3]) == [1, 1, 1], "n3 cannot follow")
-        cluster.notify([1: 3, 2: 1, 3: 2])
+        cluster.announceLevels([1: 3, 2: 1, 3: 2])
         cluster.run(milliseconds: 500)
         // n3 goes down, and its last report remains valid. Any later leader knows it.
         cluster.kill(3)
         cluster.run(milliseconds: 3000)
         #expect(levels(cluster, [1, 2]) == [1, 1], "n2 cannot follow")
-        cluster.notify([1: 3, 2: 3])
+        cluster.announceLevels([1: 3, 2: 3])
         cluster.run(milliseconds: 2000)
         #expect(levels(cluster, [1, 2]) == [2, 2], "n3 can follow to 2, not to 3")
     }
@@ -72,7 +72,7 @@ import Testing
             $0.highestFeatureLevel = 2
         }
         cluster.run(milliseconds: 2000)
-        cluster.notify([1: 3, 2: 3, 3: 3])
+        cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 3000)
         #expect(levels(cluster, [1, 2, 3]) == [2, 2, 2])
     }
@@ -81,10 +81,10 @@ import Testing
     func joining() throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 2) { $0.featureLevel = 2 }
         cluster.run(milliseconds: 2000)
-        cluster.notify([1: 2, 2: 2, 3: 2])
+        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 3000)
         #expect(levels(cluster, [1, 2, 3]) == [2, 2, 2])
-        cluster.notify([1: 2, 2: 2, 3: 2, 4: 1])
+        cluster.announceLevels([1: 2, 2: 2, 3: 2, 4: 1])
         try cluster.join(4)
         cluster.run(milliseconds: 3000)
         #expect(cluster.broker(1).control.member(NodeID(4)) == nil)
@@ -92,7 +92,7 @@ import Testing
             if case .joinRefused(NodeID(4), "n4", .featureLevel(1, cluster: 2)) = $0.1 { true } else { false }
         }
         #expect(refusals.count == 1, "said once, by the leader")
-        cluster.notify([1: 2, 2: 2, 3: 2, 4: 2])
+        cluster.announceLevels([1: 2, 2: 2, 3: 2, 4: 2])
         cluster.run(milliseconds: 3000)
         #expect(cluster.broker(1).control.member(NodeID(4)) != nil)
         #expect(cluster.broker(4).control.featureLevel == 2, "a joiner takes it with the state")
@@ -102,7 +102,7 @@ import Testing
     func olderProgram() throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 2) { $0.featureLevel = 2 }
         cluster.run(milliseconds: 2000)
-        cluster.notify([1: 2, 2: 2, 3: 2])
+        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 3000)
         #expect(levels(cluster, [1, 2, 3]) == [2, 2, 2])
         let disk = cluster.disk(3)
@@ -119,7 +119,7 @@ import Testing
     func restart() throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 2) { $0.featureLevel = 2 }
         cluster.run(milliseconds: 2000)
-        cluster.notify([1: 2, 2: 2, 3: 2])
+        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 3000)
         let disk = cluster.disk(3)
         cluster.kill(3)

@@ -40,7 +40,7 @@ final class PresenceScene {
 
     init(nodes: Int = 3, level: UInt16 = 3, adjust: (inout BrokerSettings) -> Void = { _ in }) throws {
         cluster = try MiniCluster(nodes: nodes, partitions: 2, adjust: adjust)
-        cluster.notify(Dictionary(uniqueKeysWithValues: (1...nodes).map { ($0, level) }))
+        cluster.announceLevels(Dictionary(uniqueKeysWithValues: (1...nodes).map { ($0, level) }))
         cluster.change = { [unowned self] _, message in
             guard case .presence = message else { return }
             var writer = ByteWriter()

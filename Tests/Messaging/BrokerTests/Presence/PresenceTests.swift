@@ -129,7 +129,7 @@ import Testing
         scene.run(milliseconds: 1000)
         #expect(throws: PresenceError.featureLevel) { try scene.page(of: "hall", at: 1) }
         #expect(scene.messages == 0 && ann.events.isEmpty)
-        scene.cluster.notify([1: 3, 2: 3, 3: 3])
+        scene.cluster.announceLevels([1: 3, 2: 3, 3: 3])
         scene.run(milliseconds: 2000)
         #expect(try scene.names(in: "hall", at: 3) == ["ann", "bob"] && ann.events == ["+ann", "+bob"])
     }

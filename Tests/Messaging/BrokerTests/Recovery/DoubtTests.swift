@@ -19,7 +19,7 @@ import Testing
             $0.doubtTimeout = .seconds(5)
         }
         cluster.run(milliseconds: 1000)
-        cluster.notify([1: 3, 2: 3, 3: 3])
+        cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 3000)
         #expect(cluster.broker(1).control.featureLevel == 3)
         try publish(3, cluster)

@@ -10,7 +10,7 @@ import Testing
 @Suite(.ownThread(nice: 5)) struct ConsumerTests {
     private func start() throws -> MiniCluster {
         let cluster = try MiniCluster()
-        cluster.notify([1: 3, 2: 3, 3: 3])
+        cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 2000)
         return cluster
     }
@@ -99,7 +99,7 @@ import Testing
     @Test("a worker that is back before its failure is committed is told of it, and waits behind an exhausted message")
     func quickReturn() throws {
         let cluster = try start()
-        cluster.notify([1: 4, 2: 4, 3: 4])
+        cluster.announceLevels([1: 4, 2: 4, 3: 4])
         cluster.run(milliseconds: 2000)
         let owner = try #require(cluster.owner(of: "jobs"))
         let (first, hub) = (consumer("worker", cluster, on: owner), cluster.broker(owner).hub)

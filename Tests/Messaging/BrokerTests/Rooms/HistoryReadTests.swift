@@ -18,7 +18,7 @@ struct HistoryReadTests {
             adjust(&$0)
         }
         cluster.run(milliseconds: 1000)
-        cluster.notify([1: 2, 2: 2, 3: 2])
+        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 2000)
         return cluster
     }

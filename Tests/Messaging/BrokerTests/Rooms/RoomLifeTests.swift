@@ -30,7 +30,7 @@ struct RoomLifeTests {
             adjust(&$0)
         }
         cluster.run(milliseconds: 1000)
-        cluster.notify([1: 2, 2: 2, 3: 2])
+        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 2000)
         #expect(cluster.broker(1).control.featureLevel == 2)
         return cluster
@@ -191,7 +191,7 @@ struct RoomLifeTests {
     func idle() throws {
         let cluster = try MiniCluster(nodes: 1, partitions: 1) { $0.keyPartitions = 1 }
         cluster.run(milliseconds: 500)
-        cluster.notify([1: 2])
+        cluster.announceLevels([1: 2])
         cluster.run(milliseconds: 500)
         let client = MiniClient(cluster, on: 1)
         client.publish("room", "kept")

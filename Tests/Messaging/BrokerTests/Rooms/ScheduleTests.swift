@@ -17,7 +17,7 @@ import Testing
     )
     func failover(_ fault: Int) throws {
         let cluster = try MiniCluster()
-        cluster.notify([1: 3, 2: 3, 3: 3])
+        cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 2000)
         let owner = try #require(cluster.owner(of: "later"))
         let client = MiniClient(cluster, on: owner % 3 + 1)
@@ -40,7 +40,7 @@ import Testing
     @Test("while a node runs an older version, room operations are refused and never reach its log")
     func oldPrograms() throws {
         let cluster = try MiniCluster()
-        cluster.notify([1: 3, 2: 2, 3: 3])
+        cluster.announceLevels([1: 3, 2: 2, 3: 3])
         cluster.run(milliseconds: 2000)
         let client = MiniClient(cluster, on: 1)
         let commands = [client.perform(operation("x", after: 0)), client.perform(.clear(RoomName("later")))]
