@@ -39,7 +39,7 @@ import Tokens
         (#"{"error":{"code":1000,"message":"busy","temporary":true}}"#, 1000, "busy", true),
         (#"{"error":{"code":1001,"message":"no such tenant"}}"#, 1001, "no such tenant", false),
         ("{}", 100, "the backend has sent neither", true), ("<html>", 100, "the backend has sent no JSON", true),
-        (#"{"result":{"user":5}}"#, 100, "not usable: user is", true),
+        (#"{"result":{"user":5}}"#, 100, "not usable: user must be a user name", true),
     ])
     func `an error reaches the client, and an unusable answer lets it try again`(
         _ text: String,

@@ -230,7 +230,7 @@ import Testing
             ("", "there is no key"), ("my secret", "auth.token_secret"), ("ssh-rsa AAAA ann@home", "ssh-keygen"),
             ("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n", "-pubout"),
             ("-----BEGIN PUBLIC KEY-----\nAAAA\n", "without an end"), ("{", "not a JWK set"),
-            (#"{"keys":[]}"#, "there is no key"),
+            (#"{"keys":[]}"#, "it contains no signing key"),
             (#"{"keys":{}}"#, "keys is not an array"),
             (#"{"kty":"oct","k":"a+b"}"#, "k is missing or not in base64url"),
             (#"{"kty":"EC","crv":"P-256","kid":"x","x":"AQ","y":"AQ"}"#, "key x: x and y must have 32 bytes"),

@@ -48,7 +48,7 @@ final class CentrifugoSession: ClientSession {
 
     private var state: State
     /// The connection's id, which others see in its publications.
-    private(set) lazy var clientID = edge.clientIDs.random()
+    private(set) lazy var clientID = edge.clientIDs.nextUUID()
     /// Some membership has per-room info to attach to the client's publications.
     var hasRoomInfo = false
     /// The upgrade request, kept if the authorizer may still have to identify the client.
@@ -303,7 +303,7 @@ final class CentrifugoSession: ClientSession {
         var result = ConnectResult()
         result.client = clientID[...]
         result.data = encoded(connecting.data)
-        result.session = edge.clientIDs.random()[...]
+        result.session = edge.clientIDs.nextUUID()[...]
         result.version = Array(configuration.version.utf8)[...]
         result.node = Array(configuration.nodeName.utf8)[...]
         // The protocol has whole seconds. Clients wait for this interval plus ten seconds. Pings may come earlier,

@@ -11,7 +11,7 @@ final class ClientIDs {
     }
 
     /// Returns 128 random bits in the form of a UUID (RFC 9562, version 4).
-    func random() -> [UInt8] { ClientIDs.uuid(context.loop.randomNumber(), context.loop.randomNumber()) }
+    func nextUUID() -> [UInt8] { ClientIDs.uuid(context.loop.randomNumber(), context.loop.randomNumber()) }
 
     /// Derives a stable id from the session id, for a connection that does not store one.
     func derived(from session: SessionID) -> [UInt8] {

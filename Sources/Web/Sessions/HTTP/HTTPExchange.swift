@@ -546,7 +546,7 @@ final class HTTPExchange {
     /// Has the authorizer identify the client, then accepts or refuses the WebSocket.
     private func ask(_ authorizer: any ClientAuthorizer, _ head: HTTPRequestHead) {
         phase = .answering
-        let client = UnknownClient(id: edge.clientIDs.random(), head: head)
+        let client = UnknownClient(id: edge.clientIDs.nextUUID(), head: head)
         edge.authenticator.identify(client, using: authorizer) { [weak self] answer in
             guard let self, !isOver else { return }
             let connection = connection

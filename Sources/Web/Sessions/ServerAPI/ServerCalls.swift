@@ -115,7 +115,7 @@ struct ServerCalls {
     private func name(_ step: inout ServerCall) {
         guard case .publish(var request) = step, request.schedule?.id.isEmpty == true else { return }
         let key = request.idempotencyKey
-        request.schedule?.id = key.isEmpty ? edge.clientIDs.random()[...] : key
+        request.schedule?.id = key.isEmpty ? edge.clientIDs.nextUUID()[...] : key
         step = .publish(request)
     }
 
