@@ -69,6 +69,7 @@ import Testing
         #expect(keys { $0.admin.readPassword = $0.admin.password } == ["admin.read_password"])
         #expect(keys { $0.auth.tokenSecret = Secret("a-secret-for-trials-only") } == ["auth.token_secret"])
         #expect(keys { $0.auth.apiKey = ClusterConfiguration().cluster.secret } == ["auth.api_key"])
+        #expect(keys { $0.admin.password = Secret("$(openssl rand -hex 32)") } == ["admin.password"])
         #expect(keys { $0.auth.tokenKeys = "keys.pem" } == ["auth.token_audience", "auth.token_issuer"])
         #expect(keys { $0.auth.tokenKeys = "http://idp.example/keys" }.contains("auth.token_keys"))
         for origin in ["*", "https://*", "https:*", "https://*.org", "*example.org", "https://example.org*", "null"] {

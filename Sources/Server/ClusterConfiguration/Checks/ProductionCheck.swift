@@ -178,6 +178,8 @@ extension Secret {
     /// The secrets in the sample file and the documentation.
     private static let published = [
         ClusterConfiguration.Cluster.sampleSecret, "a-secret-for-trials-only", "for-operators-only", "a-long-password",
+        // The command itself: neither TOML nor systemd's environment files expand `$(openssl rand -hex 32)`.
+        "openssl rand",
     ]
 
     fileprivate var isGuessable: Bool {
