@@ -22,6 +22,21 @@ extension RealProcesses {
             }
         }
 
+        @Test("status warns if cluster.id names another cluster than the one that answers")
+        func otherCluster() async throws {
+            try await ProcessCluster.run { cluster in
+                try await cluster.startAndAwaitReady()
+                func warns(_ id: String) async throws -> Bool {
+                    let arguments = ["status", "--config", cluster.configurationPath]
+                    let status = try await Executable.run(arguments, environment: ["VENCEJO_CLUSTER_ID": id])
+                    return status.lines.contains { $0.hasPrefix("warning: cluster.id is") }
+                }
+                let id = try #require(try await cluster.status(0).clusterID)
+                #expect(try await warns(id.uppercased()) == false)
+                #expect(try await warns(String(repeating: "1", count: 32)))
+            }
+        }
+
         @Test("a fresh local cluster shows its table and one hint, but no real warning is hidden")
         func firstMinute() async throws {
             try await ProcessCluster.run { cluster in
