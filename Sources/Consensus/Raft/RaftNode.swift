@@ -128,6 +128,7 @@ package struct RaftNode: Sendable {
     package func term(at index: LogIndex) -> Term? { log.term(at: index) }
 
     package mutating func uncommittedEntries() -> UInt64 { log.lastIndex - log.commit }
+    package mutating func currentVote() -> NodeID? { voter.vote }
 
     package func status() -> RaftStatus {
         let bytes = proposals.uncommittedBytes

@@ -212,6 +212,7 @@ package final class Broker {
         assert(context.agenda.isEmpty, "a turn leaves no scheduled work behind")
         hub.backlog.exchange()
         appends.submit()
+        guard hub.hasDirectives else { return }
         if outbox.edge.isEmpty {
             swap(&outbox.edge, &hub.directives)
         } else {
@@ -222,7 +223,7 @@ package final class Broker {
 
     /// True if a call has left work for `settle`, or for the caller in the outbox.
     package var hasWork: Bool {
-        !context.outbox.isEmpty || !context.agenda.isEmpty || !hub.requests.isEmpty || !hub.directives.isEmpty
+        !context.outbox.isEmpty || !context.agenda.isEmpty || hub.hasRequests || hub.hasDirectives
     }
 
     /// True if work waits for `resumeApplying`, which should be called as soon as the outbox has been sent.

@@ -65,7 +65,8 @@ public struct Delivery<Frame: SharedFrame> {
     }
 
     /// A lane that is not direct rejects all frames, for example because they must wait for an unfinished reply.
-    @inlinable public mutating func setDirect(_ slot: UInt32, _ isDirect: Bool) {
+    @inlinable @inline(__always)
+    public mutating func setDirect(_ slot: UInt32, _ isDirect: Bool) {
         if isOpen(slot) { lanes[Int(slot)].isDirect = isDirect }
     }
 

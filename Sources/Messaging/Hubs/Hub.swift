@@ -182,6 +182,10 @@ package final class Hub {
         _modify { yield &router.relayRequests }
     }
 
+    // Unlike the getters above, these do not retain an array. The broker calls them several times in every turn.
+    package var hasDirectives: Bool { !context.directives.isEmpty }
+    package var hasRequests: Bool { !router.relayRequests.isEmpty }
+
     package func receive(_ message: HubMessage) {
         switch message {
         case .publications(let room, let epoch, let publications):

@@ -41,7 +41,7 @@ final class AppendQueue {
     /// Adds the replica's entries and hard state to this turn's write.
     private func write(_ replica: Replica) {
         replica.pendingAppends += 1
-        let vote = Replica.Vote(term: replica.raft.term, vote: replica.raft.vote)
+        let vote = Replica.Vote(term: replica.raft.term, vote: replica.raft.currentVote())
         if replica.keyOwner == nil || replica.syncedVote != vote { isKeysOnly = false }
         replica.syncedVote = vote
         items.append(

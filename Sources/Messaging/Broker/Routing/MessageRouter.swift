@@ -199,7 +199,7 @@ final class MessageRouter {
 
     /// Routes the requests that the hub has made so far. Returns false if there were none.
     func routeHubRequests() -> Bool {
-        guard !context.hub.requests.isEmpty else { return false }
+        guard context.hub.hasRequests else { return false }
         swap(&context.hub.requests, &currentRequests)
         for (shard, request) in currentRequests {
             if shard == context.settings.shard {
@@ -229,7 +229,7 @@ final class MessageRouter {
     /// Like `Hub.publish`, but counts the subscribers that the message is sent to. Returns the count if the room is
     /// owned here and nothing is queued before the message. Otherwise the count arrives as `.received`.
     func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) -> Int? {
-        if !context.agenda.hasMessages, context.hub.requests.isEmpty, !context.hub.stores(room),
+        if !context.agenda.hasMessages, !context.hub.hasRequests, !context.hub.stores(room),
             let owner = ownerHere(context.settings.hub.map.partition(of: room))
         {
             return owner.announce(room, body)

@@ -32,8 +32,9 @@ extension RESPConnection {
             write(answer)
             finishPublish(taken)
         } else {
-            // For SLOWLOG.
-            taken.arguments = RESPConnection.shortened(command.ranges.map { command.input[$0] })
+            // For SLOWLOG. A slice would be copied byte by byte.
+            let arguments = command.ranges.map { UnsafeRawBufferPointer(rebasing: command.input[$0]) }
+            taken.arguments = RESPConnection.shortened(arguments)
             expectAnswer(taken, bytes: command[2].count, answer)
         }
         return true
