@@ -38,6 +38,12 @@ package struct BackupNodes: Sendable {
                 "the nodes belong to different clusters (\(ids.joined(separator: ", "))): see vencejo status"
             )
         }
+        guard configuration.mode != .cluster || configuration.cluster.accepts(id: id) else {
+            throw BackupFailure(
+                "cluster.id is \(configuration.cluster.id), but cluster \(id) answered: check the nodes' addresses "
+                    + "and data directories, or correct cluster.id"
+            )
+        }
         (self.cluster, clusterID) = (cluster, id)
         site = BackupSite(addresses: configuration.nodes.map { "\($0.host) \($0.meshPort) \($0.gatewayPort)" })
     }

@@ -32,6 +32,11 @@ extension ClusterConfiguration {
 
         /// This secret is public, and therefore only accepted if all nodes listen on loopback.
         package static let sampleSecret = "change-me-before-leaving-loopback"
+
+        /// Whether `id` is unset or names this cluster. Letter case and hyphens do not matter.
+        package func accepts(id other: String) -> Bool {
+            id.isEmpty || id.lowercased().filter(\.isHexDigit) == other.lowercased().filter(\.isHexDigit)
+        }
     }
 
     /// How a node shares its rooms with others.

@@ -96,8 +96,7 @@ struct StatusCommand: AsyncParsableCommand {
                 "\n\(node.name): its clock is \(seconds) s \(skew < 0 ? "behind" : "ahead of") the cluster's time"
             )
         }
-        let pinned = configuration.cluster.id.lowercased().filter(\.isHexDigit)
-        for id in clusters where !pinned.isEmpty && id.filter(\.isHexDigit) != pinned {
+        for id in clusters where !configuration.cluster.accepts(id: id) {
             Output.line("warning: cluster.id is \(configuration.cluster.id), but cluster \(id) answered")
         }
         printWarnings(reports)

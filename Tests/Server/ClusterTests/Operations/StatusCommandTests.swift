@@ -22,7 +22,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("status warns if cluster.id names another cluster than the one that answers")
+        @Test("status warns, and backup fails, if cluster.id does not name the cluster that answers")
         func otherCluster() async throws {
             try await ProcessCluster.run { cluster in
                 try await cluster.startAndAwaitReady()
@@ -34,6 +34,12 @@ extension RealProcesses {
                 let id = try #require(try await cluster.status(0).clusterID)
                 #expect(try await warns(id.uppercased()) == false)
                 #expect(try await warns(String(repeating: "1", count: 32)))
+                let backup = try await Executable.run(
+                    ["backup", "--to", cluster.directory + "/other.backup", "--config", cluster.configurationPath],
+                    environment: ["VENCEJO_CLUSTER_ID": String(repeating: "1", count: 32)]
+                )
+                #expect(backup.exit == .code(1))
+                #expect(backup.lines.contains { $0.contains("but cluster \(id) answered") }, "\(backup.lines)")
             }
         }
 
