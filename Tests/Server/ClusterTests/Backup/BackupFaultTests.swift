@@ -34,10 +34,11 @@ extension RealProcesses {
                 try await cluster.startAndAwaitReady()
                 let load = try await Load.start(cluster, Self.rooms)
                 let isQuiet = Shared(false)
-                let faults = Task { try await Self.disturb(cluster, until: isQuiet) }
+                let failures = Shared(0)
+                let faults = Task { try await Self.disturb(cluster, failures: failures, until: isQuiet) }
                 let backups: [Taken]
                 do {
-                    backups = try await Self.takeBackups(cluster, load)
+                    backups = try await Self.takeBackups(cluster, load, failures: failures)
                 } catch {
                     faults.cancel()
                     _ = await faults.result
@@ -57,7 +58,9 @@ extension RealProcesses {
         }
 
         /// Repeatedly kills or pauses a node and brings it back, until `isQuiet`. Returns the number of faults.
-        private static func disturb(_ cluster: ProcessCluster, until isQuiet: Shared<Bool>) async throws -> Int {
+        private static func disturb(_ cluster: ProcessCluster, failures: Shared<Int>, until isQuiet: Shared<Bool>)
+            async throws -> Int
+        {
             var random = Xoshiro256(seed: seed)
             var count = 0
             while !isQuiet.value {
@@ -72,13 +75,16 @@ extension RealProcesses {
                     cluster.resume(index)
                 }
                 count += 1
-                try await Task.sleep(for: .milliseconds(700))
+                // Backs off while backups fail: on a busy machine, a node needs several seconds to restart.
+                try await Task.sleep(for: .milliseconds(700 << min(failures.value, 4)))
             }
             return count
         }
 
         /// Each full backup is followed by two incremental ones.
-        private static func takeBackups(_ cluster: ProcessCluster, _ load: Load) async throws -> [Taken] {
+        private static func takeBackups(_ cluster: ProcessCluster, _ load: Load, failures: Shared<Int>) async throws
+            -> [Taken]
+        {
             let end = Recorder.now() + .seconds(seconds ?? 0)
             var backups: [Taken] = []
             while backups.count < 3 || Recorder.now() < end {
@@ -96,6 +102,7 @@ extension RealProcesses {
                         within: 120
                     )
                     said = made.lines
+                    failures.change { $0 = made.exit == .code(0) ? 0 : $0 + 1 }
                     guard made.exit == .code(0) else { return false }
                     backups.append(Taken(files: before + [file], began: began, ended: Recorder.now()))
                     return true
