@@ -44,10 +44,13 @@ extension RealProcesses {
 
         @Test("a write takes measurable time and appends to every node's log", .timeLimit(.minutes(3)))
         func floor() async throws {
-            let report = try await run("floor --rounds 1 --seconds 1 --no-redis --no-valkey")
+            var report = try await run("floor --rounds 1 --seconds 1 --no-redis --no-valkey")
+            var times: [Double] { (0..<6).compactMap { report.number("Costs", "CPU us", row: $0) } }
+            // An estimate of the idle time is subtracted. On a busy machine, it can exceed the cost of a few writes.
+            for seconds in [4, 10] where times.reduce(0, +) <= 0 {
+                report = try await run("floor --rounds 1 --seconds \(seconds) --no-redis --no-valkey")
+            }
             for row in 0..<2 { #expect(report.number("Latency", "/ floor", row: row) ?? 0 > 0) }
-            // An estimate of the idle time is subtracted, which on a busy machine can exceed a follower's small share.
-            let times = (0..<6).compactMap { report.number("Costs", "CPU us", row: $0) }
             #expect(times.count == 6 && times.reduce(0, +) > 0)
             for row in 0..<6 {
                 #expect(report.number("Costs", "bytes written", row: row) ?? 0 > 32)
