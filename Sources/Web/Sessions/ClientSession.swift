@@ -487,7 +487,8 @@ class ClientSession {
             edge.metrics.flushes += 1
             stream.flushAtEndOfTurn()
         }
-        if !hasEnded { noteWritability() }
+        // Usually the connection was writable and still is, so there is nothing to note.
+        if !hasEnded, stalledSince != nil || !isWritable { noteWritability() }
     }
 
     private final func writeList(_ list: FrameList) {

@@ -32,9 +32,8 @@ extension RESPConnection {
             write(answer)
             finishPublish(taken)
         } else {
-            // For SLOWLOG. A slice would be copied byte by byte.
-            let arguments = command.ranges.map { UnsafeRawBufferPointer(rebasing: command.input[$0]) }
-            taken.arguments = RESPConnection.shortened(arguments)
+            // For SLOWLOG.
+            taken.arguments = RESPConnection.shortened(command.ranges.map { command.input[$0] })
             expectAnswer(taken, bytes: command[2].count, answer)
         }
         return true
